@@ -15,7 +15,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::cluster::peer::PeerStreams;
-use crate::cluster::{FEATURE_LEVEL, Node, NodeConfig, NodeDeps, NodeId, StartError};
+use crate::cluster::{
+    FEATURE_LEVEL, Node, NodeConfig, NodeDeps, NodeExtensions, NodeId, StartError,
+};
 use crate::config::{
     BoundAddresses, Config, DEFAULT_LISTENER, KAFKA_PREFIX, SCHEMA_LISTENER, WEB_LISTENER,
 };
@@ -24,6 +26,7 @@ use crate::metrics::Metrics;
 use crate::net::{Certificates, NodeTls, wait_until_set};
 use crate::rpc::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Servers};
 use crate::service::{FaultHook, Provider, Service};
+use crate::time::ClusterClock;
 use crate::traces::Traces;
 use crate::web::{self, Site};
 use crate::{http, kafka};
@@ -144,17 +147,18 @@ impl Broker {
             .map_err(|error| StartError::Config { key: "configuration", why: error.to_string() })?;
         let tls = load_certificates(&mut config)?;
         let provider = Provider::open(&config)?;
+        let metrics = Arc::new(Metrics::with_series_max(config.metrics.series_max));
+        let clock = Arc::new(ClusterClock::new(options.clock, Arc::clone(&metrics)));
         let traces = Traces::new(
             config.traces.otlp.as_deref(),
             config.traces_headers.clone(),
-            Arc::clone(&options.clock),
+            clock.clone(),
         )?;
         let traces = Arc::new(traces);
         let (sockets, http_socket) = Sockets::bind(&config).await?;
         let addresses = sockets.addresses()?;
         let http_address = http_socket.local_addr()?;
         let tasks = Tasks::new(tokio::runtime::Handle::current());
-        let metrics = Arc::new(Metrics::with_series_max(config.metrics.series_max));
         let (closing, closing_receiver) = watch::channel(false);
         let service_slot = http::ServiceSlot::default();
         let http = tasks.spawn(http::serve(
@@ -170,7 +174,7 @@ impl Broker {
         let deps = NodeDeps {
             calls: calls.clone(),
             streams: streams.clone(),
-            clock: Arc::clone(&options.clock),
+            clock: clock.clone(),
             disk: options.disk,
             tasks: tasks.clone(),
             metrics: Arc::clone(&metrics),
@@ -179,10 +183,14 @@ impl Broker {
         };
         let node_config = config.to_node_config(&addresses);
         log_advertised_addresses(&node_config);
-        let confirmation = config.to_confirmation_policy();
+        let extensions = NodeExtensions {
+            confirmation: config.to_confirmation_policy(),
+            finalize_after_ms: config.cluster_finalize_after_ms,
+            cluster_clock: Arc::clone(&clock),
+        };
         // Recovery blocks on file reads.
         let node =
-            tasks.run_blocking(move || Node::start_with(node_config, deps, confirmation)).await;
+            tasks.run_blocking(move || Node::start_with(node_config, deps, extensions)).await;
         let node = node.map_err(|error| StartError::Io(io::Error::other(error)))??;
         streams.set_events(Arc::new(node.clone()));
         let reload_interval = Duration::from_millis(config.tls.reload_ms);
@@ -190,7 +198,7 @@ impl Broker {
         let service = Service::new(
             node.clone(),
             calls,
-            options.clock,
+            clock,
             tasks.clone(),
             Arc::clone(&metrics),
             config,

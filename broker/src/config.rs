@@ -337,6 +337,8 @@ pub struct Config {
     pub traces: TracesSection,
     /// Log lines.
     pub log: LogSection,
+    /// `cluster.finalize_after_ms`: how long a completed upgrade can be rolled back.
+    pub cluster_finalize_after_ms: u64,
     /// `auth.metadata_age_ms_max`: how long a node that is cut off keeps serving clients.
     pub auth_metadata_age_ms_max: u64,
     /// `traces.headers`: sent with every request to the collector.

@@ -4,6 +4,7 @@
 mod argument;
 mod capacity;
 mod condition;
+mod feature_level;
 mod file_access;
 mod queue;
 mod schema;
@@ -14,6 +15,7 @@ use highwater_proto::batch::BatchError;
 pub(crate) use self::argument::Argument;
 pub(crate) use self::capacity::CapacityLimit;
 pub use self::condition::ConditionError;
+pub(crate) use self::feature_level::{check_feature_level, feature_level_message};
 pub(crate) use self::file_access::{data_dir_advice, read_advice};
 pub use self::queue::QueueErrorKind;
 pub use self::schema::SchemaErrorKind;

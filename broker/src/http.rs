@@ -26,7 +26,8 @@ const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset
 const RECOVERING: &str = "waiting process: the data directory is being read\n";
 
 /// The `?verbose` line while the wall clock is not trusted.
-const CLOCK_UNTRUSTED: &str = "ok clock: more than an hour ahead of the expected time; deletion by age is paused until the other nodes' clocks agree\n";
+const CLOCK_UNTRUSTED: &str =
+    "ok clock: disagrees with the cluster time; 'broker-cli cluster health' has the details\n";
 
 /// The service, which is set once the node has recovered. Recovery can take minutes, during which
 /// liveness probes must succeed.

@@ -43,6 +43,7 @@ mod schemas;
 mod service;
 pub mod service_manager;
 mod shared_map;
+mod time;
 mod traces;
 mod transactions;
 mod web;

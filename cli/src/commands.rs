@@ -8,6 +8,7 @@ pub(crate) mod cluster;
 mod consume;
 mod diagnosis;
 mod export;
+mod finalize;
 mod group;
 mod health;
 mod missing;
@@ -251,6 +252,7 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
         Cluster::ReplaceReplica { topic, partition, node } => {
             cluster::replace_replica(session, &topic, partition, node).await
         }
+        Cluster::Finalize { dry_run, out } => finalize::run(session, dry_run, out).await,
         Cluster::AddNode { node } => nodes::add(session, node).await,
         Cluster::RemoveNode { node, wait } => nodes::remove(session, node, wait).await,
         Cluster::Rebalance { execute, out } => nodes::rebalance(session, execute, out).await,
@@ -259,6 +261,6 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
 
 /// Prints the CLI's version.
 pub(crate) fn version(format: Format) -> Result<(), Failure> {
-    let view = VersionView { version: env!("CARGO_PKG_VERSION") };
-    output::show(format, &view, |view| format!("broker-cli {}\n", view.version))
+    let view = VersionView { version: env!("CARGO_PKG_VERSION"), commit: env!("HIGHWATER_COMMIT") };
+    output::show(format, &view, |view| format!("broker-cli {} ({})\n", view.version, view.commit))
 }

@@ -438,6 +438,7 @@ pub(crate) struct ProfileView {
 #[derive(Debug, Serialize)]
 pub(crate) struct VersionView {
     pub(crate) version: &'static str,
+    pub(crate) commit: &'static str,
 }
 
 #[cfg(test)]

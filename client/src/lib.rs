@@ -154,7 +154,9 @@ pub use highwater_proto::pem;
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]
 pub use highwater_proto::quantity;
-pub use operate::{Copies, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy};
+pub use operate::{
+    Copies, FeatureLevelChange, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy,
+};
 pub use producer::{
     ConditionalSend, FenceClaim, PendingSchedule, Producer, ProducerBuilder, Ticket,
 };

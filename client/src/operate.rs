@@ -1,13 +1,24 @@
 //! The [`Admin`] calls for operators: safety checks before maintenance, changes of the replication
-//! factor, and recovery after the loss of a quorum.
+//! factor, upgrades, and recovery after the loss of a quorum.
 
 use highwater_proto::v1;
 use highwater_proto::v1::replication_service_client::ReplicationServiceClient;
+use highwater_proto::v1::upgrade_service_client::UpgradeServiceClient;
 
 use crate::admin::{Admin, RetryMode};
 use crate::connections::cluster_service;
 use crate::error::AdminError;
 use crate::types::ClusterHealth;
+
+/// The result of [`Admin::finalize_upgrade`]. The levels are equal if there was nothing to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FeatureLevelChange {
+    /// The cluster's feature level before.
+    pub from: u32,
+    /// Its feature level afterwards.
+    pub to: u32,
+}
 
 /// Whether maintenance can proceed safely, as returned by [`Admin::check_health`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,6 +162,29 @@ impl Admin {
             ReplicationServiceClient::new(channel).set_replication_factor(request).await
         });
         Ok(response.await?.changed_partitions)
+    }
+
+    /// Raises the cluster's feature level to the one that its nodes support, which rules out a
+    /// downgrade. Fails if a node is unreachable or has not been upgraded.
+    pub async fn finalize_upgrade(&self) -> Result<FeatureLevelChange, AdminError> {
+        self.call_finalize_upgrade(false).await
+    }
+
+    /// Returns what [`Admin::finalize_upgrade`] would do. Changes nothing.
+    pub async fn validate_finalize_upgrade(&self) -> Result<FeatureLevelChange, AdminError> {
+        self.call_finalize_upgrade(true).await
+    }
+
+    async fn call_finalize_upgrade(
+        &self,
+        validate_only: bool,
+    ) -> Result<FeatureLevelChange, AdminError> {
+        let request = v1::FinalizeUpgradeRequest { validate_only };
+        let response = self.call(RetryMode::Always, request, async |channel, request| {
+            UpgradeServiceClient::new(channel).finalize_upgrade(request).await
+        });
+        let response = response.await?;
+        Ok(FeatureLevelChange { from: response.previous_feature_level, to: response.feature_level })
     }
 
     /// Lists the surviving copies of a partition or of the metadata. Changes nothing.

@@ -97,6 +97,13 @@ groups:
           summary: "scheduled events on {{ $labels.instance }} could not be published in the last 30 minutes"
           action: "broker-cli schedule list --state failed shows them, with the reason"
 
+      - alert: HighwaterClockWrong
+        expr: highwater_clock_doubted == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "the clock of {{ $labels.instance }} disagrees with the cluster time"
+          action: "synchronize its clock; broker-cli cluster health shows how far it is off"
+
       - alert: HighwaterSchedulesSuspended
         expr: highwater_schedules_suspended == 1
         labels: {severity: warning}

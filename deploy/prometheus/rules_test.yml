@@ -306,6 +306,21 @@ tests:
               summary: "the clock of n1 jumped, and its schedules are suspended"
               action: "correct the clock now; schedules resume once it has been stable for a minute"
 
+  - name: only the node with the wrong clock fires, until the clock is corrected
+    interval: 1m
+    input_series:
+      - {series: 'highwater_clock_doubted{job="highwater",instance="n1"}', values: '0x4'}
+      - {series: 'highwater_clock_doubted{job="highwater",instance="n2"}', values: '0 1 1 0 0'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: HighwaterClockWrong
+        exp_alerts:
+          - exp_labels: {job: highwater, instance: n2, severity: warning}
+            exp_annotations:
+              summary: "the clock of n2 disagrees with the cluster time"
+              action: "synchronize its clock; broker-cli cluster health shows how far it is off"
+      - {eval_time: 4m, alertname: HighwaterClockWrong, exp_alerts: []}
+
   - name: messages stay stuck; one that is retried soon does not fire
     interval: 1m
     input_series:

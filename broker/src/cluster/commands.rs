@@ -23,7 +23,7 @@ use super::queues::QUEUES_LEVEL;
 use super::throttle::THROTTLE_LEVEL;
 use super::view::TopicView;
 use super::{GroupId, METADATA_GROUP, NodeId};
-use crate::error::{Argument, BrokerError, CapacityLimit, QueueErrorKind};
+use crate::error::{Argument, BrokerError, CapacityLimit, QueueErrorKind, check_feature_level};
 
 /// Timeout for a request to the metadata group.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -474,15 +474,7 @@ fn check_level(
 
 /// Fails with `NOT_READY` if an operation needs a higher feature level than `cluster`.
 pub(crate) fn require_level(needed: u32, cluster: u32) -> Result<(), BrokerError> {
-    let cluster = cluster.max(1);
-    match needed > cluster {
-        true => Err(BrokerError::NotReady {
-            why: format!(
-                "this operation needs feature level {needed}, but the cluster stays at level {cluster} until every node runs a version that supports it"
-            ),
-        }),
-        false => Ok(()),
-    }
+    check_feature_level("this operation", needed, cluster.max(1))
 }
 
 /// Wraps a command in the current envelope version.

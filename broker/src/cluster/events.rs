@@ -8,6 +8,7 @@ use super::metadata::{removed_message, too_old_message};
 use super::node::Node;
 use super::peer::PeerEvents;
 use crate::error::BrokerError;
+use crate::time::TimeReport;
 
 impl Node {
     /// Validates a peer's handshake against the cluster's record of that node.
@@ -53,6 +54,8 @@ impl Node {
         }
         self.learn_fences(&hello.fences);
         inner.peers.record_level(hello.node_id, hello.feature_level);
+        let PeerHello { clock_ms, cluster_time_ms, .. } = *hello;
+        inner.cluster_clock.record_peer(hello.node_id, TimeReport { clock_ms, cluster_time_ms });
         inner.peers.record_handshake(hello.node_id);
         Ok(())
     }
@@ -79,6 +82,7 @@ impl PeerEvents for Node {
 
     fn own_hello(&self, to: NodeId) -> PeerHello {
         let identity = self.inner.membership.identity();
+        let TimeReport { clock_ms, cluster_time_ms } = self.inner.cluster_clock.report();
         PeerHello {
             cluster_id: identity.cluster_id.clone(),
             node_id: self.id(),
@@ -88,6 +92,8 @@ impl PeerEvents for Node {
             feature_level: self.inner.deps.feature_level,
             to_node_id: to,
             fences: self.inner.fences.all(),
+            clock_ms,
+            cluster_time_ms,
         }
     }
 

@@ -22,6 +22,7 @@ use super::addresses::AddressBook;
 use super::bootstrap::{self, BootstrapOutcome, Bootstrapper};
 use super::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::fences::Fences;
+use super::finalization::{FINALIZE_AFTER_MS, RollbackTimer};
 use super::full_disk::FullDisk;
 use super::in_sync::Announcements;
 use super::joined::JoinRecord;
@@ -31,7 +32,7 @@ use super::membership::Membership;
 use super::metadata::{Metadata, MetadataMachine, STALE_DIRECTORY_REASON, too_old_message};
 use super::metadata_client::MetadataClient;
 use super::node::{Inner, Node};
-use super::options::{NodeConfig, NodeDeps, StartError};
+use super::options::{NodeConfig, NodeDeps, NodeExtensions, StartError};
 use super::peer::PeerStreams;
 use super::peers::Peers;
 use super::saved_message::SavedMessage;
@@ -43,6 +44,7 @@ use crate::error::BrokerError;
 use crate::replica::{
     Engine, EngineConfig, NewReplica, PartitionSettings, PeerSender, ReplicaError, SegmentTransfer,
 };
+use crate::time::ClusterClock;
 
 /// Threads that drive replicas.
 const WORKERS: usize = 1;
@@ -72,16 +74,23 @@ impl Node {
     /// rejoins the cluster in the background. The node can serve immediately: requests that need
     /// the cluster fail with `NotReady` until then.
     pub fn start(config: NodeConfig, deps: NodeDeps) -> Result<Node, StartError> {
-        Self::start_with(config, deps, ConfirmationPolicy::default())
+        let clock = ClusterClock::new(Arc::clone(&deps.clock), Arc::clone(&deps.metrics));
+        let extensions = NodeExtensions {
+            confirmation: ConfirmationPolicy::default(),
+            finalize_after_ms: FINALIZE_AFTER_MS,
+            cluster_clock: Arc::new(clock),
+        };
+        Self::start_with(config, deps, extensions)
     }
 
-    /// Starts a node like [`Node::start`], with settings that cannot be added to the public
-    /// [`NodeConfig`] without breaking its API.
+    /// Starts a node like [`Node::start`], with all of its settings.
     pub(crate) fn start_with(
         config: NodeConfig,
-        deps: NodeDeps,
-        confirmation: ConfirmationPolicy,
+        mut deps: NodeDeps,
+        extensions: NodeExtensions,
     ) -> Result<Node, StartError> {
+        let NodeExtensions { confirmation, finalize_after_ms, cluster_clock } = extensions;
+        deps.clock = cluster_clock.clone();
         let data_dir = config.data_dir.clone();
         let failed =
             |source: StorageError| StartError::Storage { data_dir: data_dir.clone(), source };
@@ -128,6 +137,9 @@ impl Node {
         };
         let is_member = !identity.cluster_id.is_empty();
         let fences = Fences::open(Arc::clone(&deps.disk), &data_dir, is_member).map_err(failed)?;
+        let rollback_timer =
+            RollbackTimer::open(&config, &deps, identity.boot_counter, finalize_after_ms)
+                .map_err(failed)?;
         let leadership = Arc::new(Leadership::new(id));
         let fault = watch::Sender::new(None);
         let (pulls, transfers) = mpsc::unbounded_channel();
@@ -136,7 +148,7 @@ impl Node {
             PeerStreamSender { streams: Arc::clone(&deps.streams), shaper: Arc::clone(&shaper) };
         let engine =
             engine_config(id, &config, &deps, &reserve, &leadership, &fault, (sender, pulls));
-        let engine = Engine::start(engine).map_err(failed)?;
+        let engine = Engine::start_with(engine, Arc::clone(&cluster_clock)).map_err(failed)?;
         let directory = (Arc::clone(&deps.disk), config.data_dir.clone(), lock);
         let inner = Inner {
             membership: Membership::new(directory, identity, bootstrapper, joined),
@@ -157,6 +169,8 @@ impl Node {
             fault,
             misconfigured: AtomicBool::new(false),
             cancel: CancellationToken::new(),
+            cluster_clock,
+            rollback_timer,
             config,
             deps,
         };
@@ -188,6 +202,7 @@ impl Node {
         tasks.spawn(self.clone().move_loop());
         tasks.spawn(self.clone().throttle_loop());
         tasks.spawn(self.clone().membership_controller_loop());
+        tasks.spawn(self.clone().finalization_loop());
         tasks.spawn(self.clone().lease_loop());
         tasks.spawn(self.clone().tombstone_expiry_loop());
         tasks.spawn(self.clone().leader_balance_loop());
@@ -517,6 +532,7 @@ impl Node {
         let mut metadata = self.inner.metadata.applied.subscribe();
         loop {
             metadata.mark_unchanged();
+            self.update_clock_quorum();
             self.refresh_view();
             self.check_own_level();
             self.announce_elections();
@@ -597,6 +613,7 @@ impl Node {
                 () = self.inner.cancel.cancelled() => return,
             }
             self.check_disk_full();
+            self.update_clock_quorum();
             // Report liveness only while the worker threads make progress.
             let ticks_before = std::mem::replace(&mut ticks, self.engine().ticks());
             let has_progressed = ticks.iter().zip(&ticks_before).all(|(now, before)| now != before);

@@ -73,13 +73,8 @@ impl Node {
     async fn run_controller_pass(&self, replica: &PartitionHandle) -> Result<(), BrokerError> {
         let metadata = self.metadata();
         let MetadataTarget { voters, learners } = metadata.metadata_target();
-        let level = |node: &NodeId| match *node == self.id() {
-            true => (*node, self.inner.deps.feature_level),
-            false => (*node, self.inner.peers.level(*node)),
-        };
         let actions = plan(PlanInput {
             metadata: &metadata,
-            levels: metadata.nodes.keys().map(level).collect(),
             eligible_nodes: self.eligible_nodes(&metadata),
             followers: replica.members().nodes.values().copied().collect(),
             next_step: replica.step_towards(&voters, &learners),
@@ -96,18 +91,6 @@ impl Node {
         action: Action,
     ) -> Result<(), BrokerError> {
         match action {
-            Action::RaiseFeatureLevel(raise) => {
-                let level = raise.to;
-                match self.propose_metadata(command(Command::RaiseFeatureLevel(raise))).await {
-                    Ok(_) => tracing::info!(
-                        level,
-                        "raised the cluster's feature level, which all nodes support"
-                    ),
-                    // The set of nodes has changed. The next pass includes the new ones.
-                    Err(BrokerError::InvalidArgument { .. }) => {}
-                    Err(error) => return Err(error),
-                }
-            }
             // If a concurrent reassignment wins, the next pass sees its result.
             Action::Move { group, reassignments, to } => {
                 self.propose_reassignment(group, reassignments, to).await?;

@@ -16,6 +16,7 @@ mod epoch_floors;
 mod events;
 mod fences;
 mod fencing;
+mod finalization;
 mod foreign_clusters;
 mod full_disk;
 pub(crate) mod group_config;
@@ -69,12 +70,14 @@ pub use balance::PlannedMove;
 pub use bootstrap::FEATURE_LEVEL;
 pub(crate) use commands::{check_partitions, command, require_level};
 pub(crate) use confirmation_state::ConfirmationPolicy;
+pub(crate) use finalization::FINALIZE_AFTER_MS;
 pub(crate) use group_config::GroupConfig;
 pub(crate) use in_sync::ReplicaStates;
 pub(crate) use metadata::{removed_message, was_removed};
 pub(crate) use names::check_topic_name;
 pub use node::Node;
 pub(crate) use node_health::Silence;
+pub(crate) use options::NodeExtensions;
 pub use options::{NodeConfig, NodeDeps, StartError};
 pub(crate) use queue_settings::{
     OnFailure, QUEUE_DELAYS, QueueOrder, QueueRetention, QueueSettings,

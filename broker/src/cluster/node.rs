@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::addresses::AddressBook;
 use super::confirmation_state::Confirmation;
 use super::fences::Fences;
+use super::finalization::RollbackTimer;
 use super::full_disk::FullDisk;
 use super::in_sync::Announcements;
 use super::leadership::Leadership;
@@ -32,11 +33,14 @@ use super::view::{ReadyState, TopicView};
 use super::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
 use crate::replica::{Engine, PartitionHandle};
+use crate::time::ClusterClock;
 
 /// State of a node, shared by its tasks and its clones.
 pub(super) struct Inner {
     pub(super) config: NodeConfig,
     pub(super) deps: NodeDeps,
+    pub(super) cluster_clock: Arc<ClusterClock>,
+    pub(super) rollback_timer: RollbackTimer,
     pub(super) membership: Membership,
     pub(super) metadata: MetadataClient,
     pub(super) confirmation: Confirmation,
@@ -90,6 +94,23 @@ impl Node {
     /// Returns the engine that runs the local replicas.
     pub(super) fn engine(&self) -> &Engine {
         &self.inner.replicas.engine
+    }
+
+    /// Returns the cluster time for a decision that cannot be undone. Fails if that has to wait.
+    pub(crate) fn trusted_time_ms(&self) -> Result<i64, BrokerError> {
+        self.inner.cluster_clock.trusted_ms().ok_or_else(|| BrokerError::NotReady {
+            why: "the nodes' clocks have jumped or disagree: see 'broker-cli cluster health'"
+                .into(),
+        })
+    }
+
+    /// Lets as many clocks decide the cluster time as it takes nodes to change the metadata.
+    pub(super) fn update_clock_quorum(&self) {
+        let Some(replica) = self.engine().get(METADATA_GROUP) else { return };
+        // Until it is elected, a node may be replaying the log of a time when it was alone.
+        let clocks_min = if replica.is_leader() { 1 } else { 2 };
+        let majority = replica.members().voters.len() / 2 + 1;
+        self.inner.cluster_clock.set_quorum(majority.max(clocks_min));
     }
 
     /// Returns the cluster's feature level, or this node's own while it has no cluster.

@@ -64,7 +64,12 @@ impl Node {
             (is_starting, "it is not ready yet: it is catching up with the other nodes"),
         ];
         let problems = checks.into_iter().filter(|(applies, _)| *applies);
-        problems.map(|(_, text)| text.into()).chain(self.unconfirmed_reason()).collect()
+        let clock = self.inner.cluster_clock.problem().map(|problem| problem.to_string());
+        problems
+            .map(|(_, text)| text.into())
+            .chain(self.unconfirmed_reason())
+            .chain(clock)
+            .collect()
     }
 
     /// Returns the problems of each node that responds.

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use highwater_storage::{Disk, StorageError};
 
 use super::NodeId;
+use super::confirmation_state::ConfirmationPolicy;
 use super::peer::{PeerCalls, PeerStreams};
 use crate::env::{Clock, Tasks};
 use crate::error::data_dir_advice;
 use crate::metrics::Metrics;
+use crate::time::ClusterClock;
 
 /// A node's configuration.
 #[derive(Clone, Debug)]
@@ -63,6 +65,16 @@ pub struct NodeConfig {
     pub shutdown_ms_max: u64,
     /// Whether a cluster that this node bootstraps starts with authorization enforced.
     pub auth_is_on: bool,
+}
+
+/// The settings and dependencies that the public [`NodeConfig`] and [`NodeDeps`] cannot gain
+/// without breaking their API.
+pub(crate) struct NodeExtensions {
+    pub(crate) confirmation: ConfirmationPolicy,
+    /// The length of the rollback window after an upgrade.
+    pub(crate) finalize_after_ms: u64,
+    /// Replaces [`NodeDeps::clock`].
+    pub(crate) cluster_clock: Arc<ClusterClock>,
 }
 
 /// A node's dependencies, which the simulator and tests replace.

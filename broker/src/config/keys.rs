@@ -19,7 +19,7 @@ use super::{
     SchemasSection, StorageSection, TlsSection, TopicsSection, TracesSection, TransactionsSection,
     WebOptions, WebSection, schemas, traces, web,
 };
-use crate::cluster::ConfirmationPolicy;
+use crate::cluster::{ConfirmationPolicy, FINALIZE_AFTER_MS};
 use crate::metrics::SERIES_MAX;
 use crate::net::url::redacted;
 
@@ -43,15 +43,15 @@ pub(super) const ADVERTISE_VALUES: &str = "HOST:PORT, or auto: the bound address
 pub(super) const LISTENER_TLS_VALUES: &str = "auto (follow the tls.* settings) or off";
 
 macro_rules! number {
-    ($name:literal, $section:ident.$field:ident, $range:expr) => {
+    ($name:literal, $($field:ident).+, $range:expr) => {
         Key {
             name: $name,
             values: concat!("a number in ", stringify!($range)),
             set: |config, text| {
-                config.$section.$field = parse_number($name, text, $range)?;
+                config.$($field).+ = parse_number($name, text, $range)?;
                 Ok(())
             },
-            get: |config| config.$section.$field.to_string(),
+            get: |config| config.$($field).+.to_string(),
         }
     };
 }
@@ -278,16 +278,7 @@ pub(super) const KEYS: &[Key] = &[
             if config.auth.takes_plain_secrets { "accepted" } else { "refused" }.to_owned()
         },
     },
-    Key {
-        name: "auth.metadata_age_ms_max",
-        values: "a number in 1_000..=86_400_000",
-        set: |config, text| {
-            config.auth_metadata_age_ms_max =
-                parse_number("auth.metadata_age_ms_max", text, 1_000..=86_400_000)?;
-            Ok(())
-        },
-        get: |config| config.auth_metadata_age_ms_max.to_string(),
-    },
+    number!("auth.metadata_age_ms_max", auth_metadata_age_ms_max, 1_000..=86_400_000),
     Key {
         name: "auth.socket",
         values: "a path, or auto: admin.sock in the data directory",
@@ -356,6 +347,7 @@ pub(super) const KEYS: &[Key] = &[
     number!("raft.election_ticks", raft.election_ticks, 3..=10_000),
     number!("cluster.moves_max", cluster.moves_max, 1..=1_000),
     number!("cluster.leader_balance_ms", cluster.leader_balance_ms, 0..=86_400_000),
+    number!("cluster.finalize_after_ms", cluster_finalize_after_ms, 0..=3_153_600_000_000),
     switch!("cluster.replace_damaged", cluster.replace_damaged),
     number!("topics.default_replication_factor", topics.default_replication_factor, 1..=9),
     number!("topics.default_partitions", topics.default_partitions, 1..=10_000),
@@ -537,6 +529,7 @@ pub(super) fn defaults() -> Config {
         metrics: MetricsSection { series_max: SERIES_MAX },
         traces: TracesSection::default(),
         log: LogSection { format: LogFormat::Auto, level: "info".to_owned() },
+        cluster_finalize_after_ms: FINALIZE_AFTER_MS,
         auth_metadata_age_ms_max: ConfirmationPolicy::AGE_MS_MAX,
         traces_headers: http::HeaderMap::new(),
         origins: LiteMap::new(),

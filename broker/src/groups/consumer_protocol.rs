@@ -78,7 +78,7 @@ pub(crate) enum MemberError {
     NoSubscription,
     #[error("the member subscribes to a topic that the caller may not describe")]
     HiddenTopic,
-    #[error("subscriptions by pattern are available once all nodes are upgraded")]
+    #[error("subscriptions by pattern are available after 'broker-cli cluster finalize'")]
     PatternNeedsUpgrade,
     #[error("the subscription is not a valid regular expression: {0}")]
     InvalidPattern(String),

@@ -71,7 +71,7 @@ impl ScheduleSeries {
         );
         registry.register(
             "schedules_suspended",
-            "1 while schedules are suspended here because the clock has jumped",
+            "1 while schedules are suspended here because the cluster time is not trusted",
             self.suspended.clone(),
         );
     }

@@ -34,9 +34,9 @@ use super::marker_entry::is_marker;
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
 use super::visibility::Visibility;
-use super::wall_clock::WallClock;
 use crate::env::Clock;
 use crate::metrics::Metrics;
+use crate::time::ClusterClock;
 
 /// Bytes per read.
 const STEP_BYTES: u64 = 1 << 20;
@@ -53,7 +53,7 @@ pub(super) struct CompactorConfig {
     pub(super) map_bytes_max: u64,
     pub(super) seed: u64,
     pub(super) clock: Arc<dyn Clock>,
-    pub(super) wall_clock: Arc<WallClock>,
+    pub(super) cluster_clock: Arc<ClusterClock>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) settings_source: SettingsSource,
 }
@@ -142,7 +142,7 @@ fn compact_if_due(
     let sealed = &sealed[..sealed.partition_point(|it| it.end_index <= durable_applied + 1)];
     // A snapshot may replace the log concurrently, in which case the staged result is dropped.
     // Tombstones expire by age, so skip compaction while the clock is not trusted.
-    let Some(now_ms) = config.wall_clock.now_ms() else { return Ok(()) };
+    let Some(now_ms) = config.cluster_clock.retention_ms() else { return Ok(()) };
     let triggers = *replica.shared.compaction_triggers.lock();
     let view = *replica.shared.view.borrow();
     let plan = CompactionPlan::if_due(reader, sealed, &settings, triggers, view, now_ms)?;

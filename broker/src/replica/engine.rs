@@ -36,13 +36,13 @@ use super::scrubber;
 use super::staging::remove_unfinished;
 use super::sync_pacer::SyncUrgency;
 use super::syncer::Syncer;
-use super::wall_clock::WallClock;
 use super::worker::Worker;
 use super::worker_replica::Replica;
 use crate::budget::Decompressor;
 use crate::env::{self, Clock};
 use crate::locks::{Rank, RankedLock};
 use crate::metrics::Metrics;
+use crate::time::{ClusterClock, TimeReport};
 
 use super::options::log_options;
 #[expect(deprecated, reason = "re-exports the names of the first release")]
@@ -127,7 +127,7 @@ pub(super) struct Inner {
     /// How many times a replica was taken out of service.
     removal_count: AtomicU64,
     heartbeats: Arc<PeerHeartbeats>,
-    wall_clock: Arc<WallClock>,
+    cluster_clock: Arc<ClusterClock>,
     spares: RecycledFiles,
     open_sealed: OpenSealed,
     decompressor: Arc<Decompressor>,
@@ -150,7 +150,17 @@ pub struct Engine {
 
 impl Engine {
     /// Opens the journals and starts the threads. The caller then opens each replica.
-    pub fn start(mut config: EngineConfig) -> Result<Self, StorageError> {
+    pub fn start(config: EngineConfig) -> Result<Self, StorageError> {
+        let clock =
+            ClusterClock::standalone(Arc::clone(&config.clock), Arc::clone(&config.metrics));
+        Self::start_with(config, Arc::new(clock))
+    }
+
+    /// Starts an engine that shares its node's cluster time.
+    pub(crate) fn start_with(
+        mut config: EngineConfig,
+        cluster_clock: Arc<ClusterClock>,
+    ) -> Result<Self, StorageError> {
         let groups = config.dir.join("groups");
         let created = config.disk.create_dir_all(&groups);
         created
@@ -164,8 +174,6 @@ impl Engine {
         let (journal, _) = HardStateJournal::open(Arc::clone(&config.disk), &config.dir)?;
         let journal = Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal)));
         let heartbeats = Arc::new(PeerHeartbeats::default());
-        let wall_clock =
-            Arc::new(WallClock::new(Arc::clone(&config.clock), Arc::clone(&config.metrics)));
         let (file_tasks, receivers) = FileTasks::new();
         let start = |receiver| {
             let (journal, fatal) = (Arc::clone(&journal), Arc::clone(&config.fatal));
@@ -178,7 +186,7 @@ impl Engine {
             workers.push(start_worker(
                 &config,
                 &journal,
-                (&heartbeats, &wall_clock),
+                (&heartbeats, &cluster_clock),
                 &file_tasks,
                 number,
             )?);
@@ -195,7 +203,7 @@ impl Engine {
             replicas: RankedLock::new(Rank::Replicas, RwLock::default()),
             removal_count: AtomicU64::new(0),
             heartbeats,
-            wall_clock,
+            cluster_clock,
             logger: super::logging::logger(),
             appends,
             file_tasks,
@@ -246,7 +254,7 @@ impl Engine {
             map_bytes_max: config.compaction_map_bytes,
             seed: config.seed,
             clock: Arc::clone(&config.clock),
-            wall_clock: Arc::clone(&self.inner.wall_clock),
+            cluster_clock: Arc::clone(&self.inner.cluster_clock),
             metrics: Arc::clone(&config.metrics),
             settings_source: self.inner.settings_source.clone(),
         };
@@ -501,7 +509,8 @@ impl Engine {
     /// Delivers a peer's messages to the local replicas. Malformed messages are logged and dropped.
     pub fn deliver(&self, node: u64, batch: PeerBatch) {
         self.inner.heartbeats.record_peer(node, batch.beat);
-        self.inner.wall_clock.record_peer(node, batch.clock_ms);
+        let PeerBatch { clock_ms, cluster_time_ms, .. } = batch;
+        self.inner.cluster_clock.record_peer(node, TimeReport { clock_ms, cluster_time_ms });
         let mut by_worker: Vec<Vec<Input>> =
             self.inner.workers.iter().map(|_| Vec::new()).collect();
         let workers = by_worker.len() as u64;
@@ -632,7 +641,7 @@ fn open_append_journal(config: &EngineConfig) -> Result<JournaledDisk, StorageEr
 pub(super) fn new_worker(
     config: &EngineConfig,
     journal: &Arc<SharedJournal>,
-    (heartbeats, wall_clock): (&Arc<PeerHeartbeats>, &Arc<WallClock>),
+    (heartbeats, cluster_clock): (&Arc<PeerHeartbeats>, &Arc<ClusterClock>),
     file_tasks: &FileTasks,
     inbox: Arc<dyn Queue>,
 ) -> Worker {
@@ -650,7 +659,7 @@ pub(super) fn new_worker(
         journal: Arc::clone(journal),
         outbox: Arc::clone(&config.outbox),
         clock: Arc::clone(&config.clock),
-        wall_clock: Arc::clone(wall_clock),
+        cluster_clock: Arc::clone(cluster_clock),
         metrics: Arc::clone(&config.metrics),
         pulls: config.pulls.clone(),
         tick: config.tick,
@@ -685,7 +694,7 @@ pub(super) fn new_worker(
 fn start_worker(
     config: &EngineConfig,
     journal: &Arc<SharedJournal>,
-    peers: (&Arc<PeerHeartbeats>, &Arc<WallClock>),
+    peers: (&Arc<PeerHeartbeats>, &Arc<ClusterClock>),
     file_tasks: &FileTasks,
     number: usize,
 ) -> Result<WorkerThread, StorageError> {

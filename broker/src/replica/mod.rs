@@ -77,7 +77,6 @@ mod time_lookup;
 mod transaction_handle;
 mod transactions;
 mod visibility;
-mod wall_clock;
 mod worker;
 mod worker_replica;
 

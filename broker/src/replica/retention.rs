@@ -10,7 +10,9 @@ use highwater_storage::{CompactedSegment, SegmentInfo};
 use super::core::{Core, Effects};
 use super::deletion::{self, Demands, RetentionSegment};
 use super::options::PartitionSettings;
-use super::wall_clock::CLOCK_SKEW_MAX_MS;
+
+/// An append time that is further ahead than this was taken from a wrong clock.
+const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
 
 /// The time of a retention check.
 #[derive(Clone, Copy, Debug)]

@@ -25,11 +25,11 @@ use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
 use super::retention;
 use super::sync_pacer::SyncUrgency;
 use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
-use super::wall_clock::WallClock;
 use super::worker_replica::Replica;
 use crate::env::Clock;
 use crate::error::BrokerError;
 use crate::metrics::Metrics;
+use crate::time::{ClusterClock, TimeReport};
 
 /// Payload bytes at which a peer batch is sent and a new one started.
 const PEER_BATCH_BYTES: usize = 3 << 20;
@@ -38,7 +38,7 @@ const RESERVE_TICKS: u64 = 8;
 /// Ticks between refreshes of the follower state that a leader publishes.
 const FOLLOWERS_TICKS: u64 = 4;
 /// Ticks between clock readings sent to peers. The first is sent when a peer becomes reachable.
-const SEND_CLOCK_TICKS: u64 = 256;
+const SEND_CLOCK_TICKS: u64 = 32;
 /// Ticks between writes of log progress to the journal. The recorded progress reveals lost entries
 /// when a log is opened.
 const PROGRESS_TICKS: u64 = 16;
@@ -63,7 +63,7 @@ pub(crate) struct Worker {
     pub(crate) journal: Arc<SharedJournal>,
     pub(crate) outbox: Arc<dyn PeerSender>,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(super) wall_clock: Arc<WallClock>,
+    pub(super) cluster_clock: Arc<ClusterClock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) pulls: mpsc::UnboundedSender<SegmentTransfer>,
     pub(crate) tick: Duration,
@@ -417,11 +417,11 @@ impl Worker {
         }
     }
 
-    /// Sends the wall-clock time to peers, which use it to validate their own clocks.
+    /// Sends the wall-clock time to peers, which derive the cluster time from it.
     fn send_clock(&self, nodes: impl IntoIterator<Item = u64>) {
-        let clock_ms = self.clock.wall_ms();
+        let TimeReport { clock_ms, cluster_time_ms } = self.cluster_clock.report();
         for node in nodes {
-            self.outbox.send(node, PeerBatch { clock_ms, ..PeerBatch::default() });
+            self.outbox.send(node, PeerBatch { clock_ms, cluster_time_ms, ..PeerBatch::default() });
         }
     }
 
@@ -478,7 +478,7 @@ impl Worker {
     }
 
     fn propose(&mut self) {
-        let now_ms = self.clock.wall_ms();
+        let now_ms = self.cluster_clock.wall_ms();
         for group in &self.dirty {
             let Some(replica) = self.replicas.get_mut(group) else { continue };
             if !replica.proposals.is_empty() {
@@ -496,7 +496,10 @@ impl Worker {
         if self.retention_due.is_empty() {
             return;
         }
-        let now = retention::CheckTime { wall_ms: self.wall_clock.now_ms(), monotonic: self.now };
+        let now = retention::CheckTime {
+            wall_ms: self.cluster_clock.retention_ms(),
+            monotonic: self.now,
+        };
         for group in std::mem::take(&mut self.retention_due) {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
             replica.retention_checked_at = replica.core.log_mut().active_first_index();

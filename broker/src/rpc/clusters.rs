@@ -1,5 +1,5 @@
-//! ClusterService and ReplicationService of one listener. The rules and permissions are in
-//! [`crate::service`].
+//! ClusterService, ReplicationService and UpgradeService of one listener. The rules and permissions
+//! are in [`crate::service`].
 
 use futures::StreamExt;
 use highwater_proto::v1;
@@ -22,6 +22,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/CheckHealth", context, check_health);
     calls.unary("/highwater.v1.ClusterService/Recover", context, recover);
     calls.unary("/highwater.v1.ReplicationService/SetReplicationFactor", context, set_factor);
+    calls.unary("/highwater.v1.UpgradeService/FinalizeUpgrade", context, finalize_upgrade);
 }
 
 async fn get_cluster(
@@ -125,6 +126,14 @@ async fn rebalance(
     request: Request<v1::RebalanceRequest>,
 ) -> Result<Response<v1::RebalanceResponse>, Status> {
     context.respond(context.rebalance(&caller_of(&request)?, request.get_ref().execute).await)
+}
+
+async fn finalize_upgrade(
+    context: ListenerContext,
+    request: Request<v1::FinalizeUpgradeRequest>,
+) -> Result<Response<v1::FinalizeUpgradeResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.finalize_upgrade(&caller, request.into_inner()).await)
 }
 
 async fn set_factor(

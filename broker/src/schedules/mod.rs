@@ -4,7 +4,6 @@
 //! [`machine`] holds the rules, and [`shard`] runs them on the leader of each partition.
 //! [`Schedules`] is the handle through which `service/` reaches those coordinators on any node.
 
-mod clock_guard;
 mod index;
 mod listing;
 mod machine;
@@ -18,7 +17,6 @@ mod validation;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_proto::internal::CreateSchedules;
 use highwater_proto::internal::call_schedule_coordinator_request::Request;
@@ -29,7 +27,6 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use self::clock_guard::ClockGuard;
 pub(crate) use self::routing::{Deadline, ScheduleError};
 use self::shard::Shard;
 pub(crate) use self::validation::check_request;
@@ -37,7 +34,7 @@ use crate::cluster::peer::PeerCalls;
 use crate::cluster::{Node, TopicView};
 use crate::coordinator::{Coordinators, InternalTopic, Now};
 use crate::env::{self, Clock, Tasks};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, check_feature_level};
 use crate::join::join_all;
 use crate::metrics::Metrics;
 use crate::relay::RelaySender;
@@ -46,8 +43,6 @@ use crate::relay::RelaySender;
 const SCHEDULES_TOPIC: &str = "__scheduled";
 /// The feature level from which every node keeps relays in its producer tables.
 const SCHEDULES_LEVEL: u32 = 6;
-/// The interval at which a node compares its clocks, even if it has no coordinator yet.
-const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a node's coordinators share.
 struct Context {
@@ -57,40 +52,14 @@ struct Context {
     tasks: Tasks,
     metrics: Arc<Metrics>,
     sender: RelaySender,
-    clock_guard: Mutex<ClockGuard>,
 }
 
 impl Context {
-    /// Returns the time, and whether schedules are suspended because the wall clock has jumped.
+    /// Returns the time, and whether schedules are suspended because it is not trusted.
     fn read_clock(&self) -> (Now, bool) {
-        let mut guard = self.clock_guard.lock();
-        let now = loop {
-            let now = Now { monotonic: self.clock.monotonic(), wall_ms: self.clock.wall_ms() };
-            // A stall between the two readings would look like a jump.
-            if self.clock.monotonic() - now.monotonic < CLOCK_CHECK_INTERVAL {
-                break now;
-            }
-        };
-        if let Some(jump_ms) = guard.observe(now) {
-            tracing::warn!(
-                jump_ms,
-                "the clock jumped; schedules on this node are suspended until it has been stable for a minute"
-            );
-        }
-        let is_suspended = guard.is_suspended(now);
-        self.metrics.set_schedules_suspended(is_suspended);
-        (now, is_suspended)
-    }
-
-    async fn watch_clock(self: Arc<Self>) {
-        let mut stopping = self.node.watch_stopping();
-        loop {
-            self.read_clock();
-            tokio::select! {
-                _ = stopping.wait_for(|it| *it) => return,
-                () = tokio::time::sleep(CLOCK_CHECK_INTERVAL) => {}
-            }
-        }
+        let trusted_ms = self.node.trusted_time_ms().ok();
+        let wall_ms = trusted_ms.unwrap_or_else(|| self.clock.wall_ms());
+        (Now { monotonic: self.clock.monotonic(), wall_ms }, trusted_ms.is_none())
     }
 }
 
@@ -118,9 +87,7 @@ impl Schedules {
             clock: Arc::clone(&clock),
             tasks: tasks.clone(),
             metrics,
-            clock_guard: Mutex::default(),
         });
-        tasks.spawn(Arc::clone(&context).watch_clock());
         let topic = InternalTopic { name: SCHEDULES_TOPIC, partitions, replication_factor };
         let shard_context = Arc::clone(&context);
         let new_shard = move |startup| Shard::new(Arc::clone(&shard_context), startup);
@@ -136,15 +103,7 @@ impl Schedules {
     /// Fails unless every node supports schedules.
     pub(crate) fn check_usable(&self) -> Result<(), BrokerError> {
         let level = self.context.node.shared_member_view()?.feature_level;
-        if level >= SCHEDULES_LEVEL {
-            return Ok(());
-        }
-        Err(BrokerError::NotReady {
-            why: format!(
-                "schedules need feature level {SCHEDULES_LEVEL}, and the cluster is at {level}: \
-                 upgrade all of its nodes"
-            ),
-        })
+        check_feature_level("scheduling", SCHEDULES_LEVEL, level)
     }
 
     /// Stores the schedules of a request that has passed [`check_request`].

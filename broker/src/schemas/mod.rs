@@ -44,7 +44,7 @@ use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
 use crate::coordinator::{Coordinators, InternalTopic};
 use crate::env::{Clock, Tasks};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, check_feature_level};
 use crate::metrics::Metrics;
 
 /// The internal topic that stores the registry.
@@ -116,15 +116,7 @@ impl Schemas {
     /// Fails unless every node supports the registry.
     pub(crate) fn check_usable(&self) -> Result<(), BrokerError> {
         let level = self.node.shared_member_view()?.feature_level;
-        if level >= SCHEMAS_LEVEL {
-            return Ok(());
-        }
-        Err(BrokerError::NotReady {
-            why: format!(
-                "the schema registry needs feature level {SCHEMAS_LEVEL}, and the cluster is at \
-                 {level}: upgrade all of its nodes"
-            ),
-        })
+        check_feature_level("the schema registry", SCHEMAS_LEVEL, level)
     }
 
     /// Runs work that parses schemas, off the runtime's threads.

@@ -12,7 +12,7 @@ use super::fault_hook::FaultPoint;
 use super::visible_cluster::count;
 use super::{BatchOrigin, Service, produce_timeout, reject_internal_topic, wire_offset};
 use crate::access::{Principal, Resource, Right};
-use crate::error::{BrokerError, ConditionError};
+use crate::error::{BrokerError, ConditionError, check_feature_level};
 use crate::net::InFlight;
 use crate::replica::{CONDITIONS_LEVEL, Expectations};
 
@@ -57,14 +57,7 @@ impl Service {
     }
 
     fn check_conditions_level(&self) -> Result<(), BrokerError> {
-        match self.node.feature_level() {
-            CONDITIONS_LEVEL.. => Ok(()),
-            level => Err(BrokerError::NotReady {
-                why: format!(
-                    "conditional publishing needs feature level {CONDITIONS_LEVEL}, and the cluster is at {level}: upgrade all of its nodes"
-                ),
-            }),
-        }
+        check_feature_level("conditional publishing", CONDITIONS_LEVEL, self.node.feature_level())
     }
 
     /// Assigns partitions to records, so that a retry of the request selects the same ones. An

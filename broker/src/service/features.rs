@@ -1,12 +1,14 @@
-//! The cluster's capabilities as Kafka's feature flags (KIP-584).
+//! The cluster's feature level, and its capabilities as Kafka's feature flags (KIP-584).
 //!
 //! Clients act on these: at `transaction.version` 2, the Java producer switches protocols
 //! (KIP-890). As in Kafka, a feature that the broker lacks is not listed, which means level 0.
 
 use std::ops::RangeInclusive;
 
+use highwater_proto::v1;
+
 use super::Service;
-use crate::access::Principal;
+use crate::access::{Principal, Resource};
 use crate::cluster::FEATURE_LEVEL;
 use crate::error::BrokerError;
 
@@ -70,7 +72,7 @@ impl Features {
             None => "there is no such feature".to_owned(),
             Some(0) => "Highwater does not support this feature".to_owned(),
             Some(current) if name == HIGHWATER_VERSION => format!(
-                "it is {current}, rises automatically once every node is upgraded, and never falls"
+                "it is {current}, rises with 'broker-cli cluster finalize', and never falls"
             ),
             Some(current) => format!("it is fixed at {current} in this version of Highwater"),
         };
@@ -93,7 +95,21 @@ impl Service {
         Features::at_level(self.node.shared_view().feature_level)
     }
 
-    /// Succeeds only if every feature already has the requested level: none can be set by hand.
+    pub(crate) async fn finalize_upgrade(
+        &self,
+        principal: &Principal,
+        request: v1::FinalizeUpgradeRequest,
+    ) -> Result<v1::FinalizeUpgradeResponse, BrokerError> {
+        let node = self.authorize_on_cluster(principal).await?;
+        let (from, to) = node.finalize(request.validate_only).await?;
+        if from != to && !request.validate_only {
+            let change = format!("feature level {from} -> {to}");
+            self.audit_change(principal, Resource::Cluster.to_string(), change);
+        }
+        Ok(v1::FinalizeUpgradeResponse { previous_feature_level: from, feature_level: to })
+    }
+
+    /// Succeeds only if every feature already has the requested level.
     pub(crate) async fn update_features(
         &self,
         principal: &Principal,

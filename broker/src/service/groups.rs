@@ -266,8 +266,8 @@ impl Service {
         if !committed.iter().any(is_ahead) {
             return Ok(());
         }
-        let why = "is before the group's committed offsets, which requires that every node is \
-                   upgraded; until then, use 'broker-cli group reset-offsets'";
+        let why = "is before the group's committed offsets, which is possible only after \
+                   'broker-cli cluster finalize'; until then, use 'broker-cli group reset-offsets'";
         Err(BrokerError::InvalidArgument { field: "next".to_owned(), why: why.to_owned() }.into())
     }
 }

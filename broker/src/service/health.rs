@@ -265,6 +265,7 @@ impl Service {
             .collect();
         let transactions = found.transactions.iter();
         health.advice.extend(transactions.map(|it| self.long_open_notice(principal, it)));
+        health.advice.extend(self.node.rollback_notice());
         health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
         health
     }

@@ -7,7 +7,7 @@ use super::Service;
 use super::users::{invalid, qualified};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Quotas, Resource, Right};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, check_feature_level};
 
 /// The feature level from which the metadata can hold quotas by client ID.
 const CLIENT_QUOTAS_LEVEL: u32 = 6;
@@ -26,13 +26,8 @@ impl Service {
         if change.client_id.is_none() && change.user.is_empty() {
             return invalid("user", "specify a user, or '*' for the default quota");
         }
-        if change.client_id.is_some() && view.feature_level < CLIENT_QUOTAS_LEVEL {
-            let why = format!(
-                "quotas by client ID need feature level {CLIENT_QUOTAS_LEVEL}, but the cluster \
-                 stays at level {} until every node runs a version that supports it",
-                view.feature_level
-            );
-            return Err(BrokerError::NotReady { why });
+        if change.client_id.is_some() {
+            check_feature_level("a quota by client ID", CLIENT_QUOTAS_LEVEL, view.feature_level)?;
         }
         let (user, client_id) = (change.user.clone(), change.client_id.clone().unwrap_or_default());
         let edit = Edit::AlterQuota(change);

@@ -56,7 +56,7 @@ impl Service {
             _ => format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{secret}"))),
         };
         let principal = self.authenticate_request(connection, Some(&header), CALL).await?;
-        let created_at_ms = self.clock.wall_ms();
+        let created_at_ms = self.node.trusted_time_ms()?;
         let mut expires_at_ms = created_at_ms + LIFETIME_MS;
         let credential = match principal.auth_method() {
             AuthMethod::Password(stored_key) => Some(Credential::StoredKey(stored_key.clone())),

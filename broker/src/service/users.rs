@@ -161,7 +161,8 @@ impl Service {
         lifetime_ms: i64,
     ) -> Result<v1::CreateKeyResponse, BrokerError> {
         let node = self.authorize_access_change(principal).await?;
-        let now_ms = self.clock.wall_ms();
+        // Adding a key removes those that have expired by this time.
+        let now_ms = node.trusted_time_ms()?;
         let expires_at_ms = match lifetime_ms {
             0 => 0,
             1.. => now_ms.saturating_add(lifetime_ms),

@@ -37,7 +37,7 @@ use crate::cluster::peer::PeerCalls;
 use crate::cluster::{GroupId, Node, NodeId};
 use crate::coordinator::{Coordinators, InternalTopic};
 use crate::env::{Clock, Tasks};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, check_feature_level};
 use crate::groups::{AbortRequest, Groups};
 use crate::metrics::Metrics;
 use crate::replica::{Outcome, PartitionHandle, ProducerEpoch, TRANSACTIONS_LEVEL, Verification};
@@ -106,15 +106,7 @@ impl Transactions {
             return Err(BrokerError::InvalidArgument { field: "transaction name".into(), why });
         }
         let level = self.deps.node.shared_member_view()?.feature_level;
-        if level < TRANSACTIONS_LEVEL {
-            return Err(BrokerError::NotReady {
-                why: format!(
-                    "transactions need feature level {TRANSACTIONS_LEVEL}, and the cluster is at \
-                     {level}: upgrade all of its nodes"
-                ),
-            });
-        }
-        Ok(())
+        check_feature_level("a transaction", TRANSACTIONS_LEVEL, level)
     }
 
     /// Returns the node that coordinates `name`.

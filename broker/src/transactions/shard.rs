@@ -40,10 +40,12 @@ impl Shard {
     pub(super) fn new(deps: Arc<Dependencies>, limits: Limits, startup: Startup<Command>) -> Self {
         let recovery_epoch =
             deps.node.shared_view().log_history.recovery_epoch(startup.handle.group());
+        // Without a trusted time, the time since a record was written must count as zero.
+        let wall_ms = deps.node.trusted_time_ms().unwrap_or(i64::MIN);
         Self {
             machine: Machine::new(limits, startup.leader_epoch, recovery_epoch),
             queue: startup.queue,
-            now: Now { monotonic: deps.clock.monotonic(), wall_ms: deps.clock.wall_ms() },
+            now: Now { monotonic: deps.clock.monotonic(), wall_ms },
             output: Output::default(),
             deps,
         }

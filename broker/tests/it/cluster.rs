@@ -4,6 +4,7 @@ mod addresses;
 mod bad_disk;
 mod behind_retention;
 mod bootstrap;
+mod clocks;
 mod compaction;
 mod conditions;
 mod console;

@@ -6,6 +6,7 @@ mod access;
 mod admin_socket;
 mod bad_input;
 mod certs;
+mod clock;
 mod cluster;
 mod committed_reads;
 mod conditions;

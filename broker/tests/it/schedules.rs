@@ -3,11 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures::StreamExt;
-use highwater_broker::env::{Clock, SystemClock};
 use highwater_broker::{Broker, BrokerOptions};
 use highwater_client::{
     Admin, Client, NewSchedule, NewTopic, Record, Schedule, ScheduleFilter, ScheduleState, Start,
@@ -19,6 +18,7 @@ use highwater_proto::v1;
 use highwater_testing::Cluster;
 
 use crate::access::SecuredBroker;
+use crate::clock::SettableClock;
 use crate::harness::{Clients, http_get, quick_config, soon, until};
 
 const TOPIC: &str = "reminders";
@@ -211,25 +211,6 @@ async fn schedules_need_the_permissions_of_their_topic_and_cancellations_are_aud
     }
 }
 
-/// A clock that can jump, and on which time can pass quickly.
-#[derive(Debug, Default)]
-struct SettableClock {
-    system: SystemClock,
-    skipped_ms: AtomicU64,
-    jump_ms: AtomicI64,
-}
-
-impl Clock for SettableClock {
-    fn monotonic(&self) -> Duration {
-        self.system.monotonic() + Duration::from_millis(self.skipped_ms.load(Ordering::SeqCst))
-    }
-
-    fn wall_ms(&self) -> i64 {
-        let skipped_ms = self.skipped_ms.load(Ordering::SeqCst).cast_signed();
-        self.system.wall_ms() + skipped_ms + self.jump_ms.load(Ordering::SeqCst)
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_jump_suspends_schedules_until_the_clock_is_stable() {
     let dir = tempfile::tempdir().unwrap();
@@ -249,13 +230,13 @@ async fn a_clock_jump_suspends_schedules_until_the_clock_is_stable() {
     let producer = client.producer(TOPIC).build();
     producer.send_at(HOUR / 6, "due after the jump").await.unwrap();
 
-    clock.jump_ms.store(1_200_000, Ordering::SeqCst);
+    clock.set_error_ms(1_200_000);
     shows(&["highwater_schedules_suspended 1", "highwater_schedules_pending 1"]).await;
     producer.send_at(UNIX_EPOCH, "long overdue").await.unwrap();
     let pending = listed(&client.admin(), ScheduleFilter::default()).await;
     assert!(pending.iter().map(Schedule::state).eq([ScheduleState::Scheduled; 2]));
 
-    clock.skipped_ms.store(60_000, Ordering::SeqCst);
+    clock.skip_ms(60_000);
     shows(&[
         "highwater_schedules_suspended 0",
         "highwater_schedules_pending 0",

@@ -67,6 +67,14 @@ pub(crate) enum Cluster {
         #[arg(long, value_name = "NODE")]
         node: u64,
     },
+    /// Complete an upgrade: enable the new version's features, and rule out a downgrade.
+    Finalize {
+        /// Show what would change, without changing it.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        out: OutputArgs,
+    },
     /// Cancel a node's removal, or allow a node that lost its data to rejoin with an empty data
     /// directory. New nodes join automatically and do not need this command.
     AddNode {

@@ -159,5 +159,5 @@ fn profile_list_and_version_have_stable_json_keys() {
     let profile =
         ProfileView { name: "local".to_owned(), servers: "h:7420".to_owned(), current: true };
     assert_snapshot!(json(&profile), @r#"{"name":"local","servers":"h:7420","current":true}"#);
-    assert_snapshot!(json(&VersionView { version: "0.1.0" }), @r#"{"version":"0.1.0"}"#);
+    assert_snapshot!(json(&VersionView { version: "0.1.0", commit: "c0ffee" }), @r#"{"version":"0.1.0","commit":"c0ffee"}"#);
 }

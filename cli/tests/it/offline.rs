@@ -59,11 +59,16 @@ fn deletion_requires_yes_without_a_terminal() {
 fn version_and_completion_need_no_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let version = cli(dir.path(), &["version"]);
-    assert_eq!(stdout(&version), format!("broker-cli {}\n", env!("CARGO_PKG_VERSION")));
+    assert_eq!(stdout(&version), format!("broker-cli {}\n", env!("HIGHWATER_BUILD")));
+    assert_eq!(stdout(&cli(dir.path(), &["--version"])), stdout(&version));
     let json = cli(dir.path(), &["version", "-o", "json"]);
     assert_eq!(
         stdout(&json).split_whitespace().collect::<String>(),
-        format!("{{\"version\":\"{}\"}}", env!("CARGO_PKG_VERSION"))
+        format!(
+            r#"{{"version":"{}","commit":"{}"}}"#,
+            env!("CARGO_PKG_VERSION"),
+            env!("HIGHWATER_COMMIT")
+        )
     );
     for shell in ["bash", "zsh", "fish"] {
         let script = cli(dir.path(), &["completion", shell]);

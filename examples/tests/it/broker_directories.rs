@@ -26,8 +26,8 @@ const DIRECTORIES: &[(&str, &str)] = &[
     ("groups", "coordinator cluster replica error metrics"),
     ("relay", "cluster replica error metrics"),
     ("coordinator", "cluster replica error"),
-    ("cluster", "replica access config error metrics"),
-    ("replica", "budget error metrics"),
+    ("cluster", "replica access config error metrics time"),
+    ("replica", "budget error metrics time"),
     // Shared by several layers.
     ("access", "error"),
     ("budget", "error metrics"),
@@ -35,6 +35,7 @@ const DIRECTORIES: &[(&str, &str)] = &[
     ("error", ""),
     ("metrics", ""),
     ("net", "access cluster config error metrics"),
+    ("time", "metrics"),
     ("traces", "net"),
 ];
 

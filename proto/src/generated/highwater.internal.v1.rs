@@ -2245,6 +2245,19 @@ pub struct RaiseFeatureLevel {
     #[prost(uint64, repeated, tag = "2")]
     pub node_ids: ::prost::alloc::vec::Vec<u64>,
 }
+/// The contents of a node's file `rollback-window`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackWindow {
+    /// The feature level that all nodes support; 0 unless it is above the cluster's.
+    #[prost(uint32, tag = "1")]
+    pub level: u32,
+    /// For how long this node has seen all nodes running at that level.
+    #[prost(uint64, tag = "2")]
+    pub elapsed_ms: u64,
+    /// The start of the node that wrote this.
+    #[prost(uint64, tag = "3")]
+    pub boot_counter: u64,
+}
 /// Adds a node to the cluster. Idempotent.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinNode {
@@ -6804,6 +6817,12 @@ pub struct PeerHello {
     /// The fences of all recoveries known to the sender.
     #[prost(message, repeated, tag = "8")]
     pub fences: ::prost::alloc::vec::Vec<Fence>,
+    /// As in PeerBatch, so that a node knows the time before it can win an election.
+    #[prost(int64, tag = "9")]
+    pub clock_ms: i64,
+    /// As in PeerBatch.
+    #[prost(int64, tag = "10")]
+    pub cluster_time_ms: i64,
 }
 /// All pending messages from one node to another, coalesced across Raft groups.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6840,6 +6859,9 @@ pub struct PeerBatch {
     /// their sync. Older nodes sync immediately.
     #[prost(bool, tag = "10")]
     pub may_delay_sync: bool,
+    /// The cluster time, sent with `clock_ms`; 0 if the sender does not trust it.
+    #[prost(int64, tag = "11")]
+    pub cluster_time_ms: i64,
 }
 /// A message of the quiescence protocol, by which an idle Raft group stops ticking and sending
 /// heartbeats.

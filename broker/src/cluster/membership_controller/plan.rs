@@ -2,9 +2,7 @@
 //!
 //! A node is retired only once it holds no replica, and the number of concurrent moves is bounded.
 
-use std::collections::{BTreeSet, HashMap};
-
-use highwater_proto::internal::RaiseFeatureLevel;
+use std::collections::BTreeSet;
 
 use crate::cluster::metadata::Metadata;
 use crate::cluster::placement::{self, Loads};
@@ -17,8 +15,6 @@ const DRAINING_MAX: usize = 64;
 /// The metadata leader's input to [`plan`].
 pub(super) struct PlanInput<'a> {
     pub(super) metadata: &'a Metadata,
-    /// Each node's supported feature level; 0 if it has not reported to this leader yet.
-    pub(super) levels: HashMap<NodeId, u32>,
     /// The nodes on which replicas may be placed.
     pub(super) eligible_nodes: placement::Nodes,
     /// The nodes with a replica of the metadata group.
@@ -30,8 +26,6 @@ pub(super) struct PlanInput<'a> {
 /// A step for the controller to execute.
 #[derive(Debug, PartialEq)]
 pub(super) enum Action {
-    /// Raises the cluster's feature level, because all nodes support a higher one.
-    RaiseFeatureLevel(RaiseFeatureLevel),
     /// Moves a partition off a draining node.
     Move { group: GroupId, reassignments: u64, to: Vec<NodeId> },
     /// Takes the metadata group one step towards its target configuration.
@@ -47,10 +41,8 @@ pub(super) fn draining_nodes(metadata: &Metadata) -> BTreeSet<NodeId> {
 
 /// Returns the actions to take now. Each pass plans from scratch.
 pub(super) fn plan(input: PlanInput<'_>) -> Vec<Action> {
-    let mut actions: Vec<Action> =
-        plan_feature_level(&input).into_iter().map(Action::RaiseFeatureLevel).collect();
     let leaving = draining_nodes(input.metadata);
-    actions.extend(plan_drain(&input, &leaving));
+    let mut actions = plan_drain(&input, &leaving);
     if !actions.is_empty() {
         // These actions take time, so the quorum check that produced `next_step` would be stale
         // after them. Leave that step to the next plan.
@@ -63,15 +55,6 @@ pub(super) fn plan(input: PlanInput<'_>) -> Vec<Action> {
         |node: &NodeId| !input.followers.contains(node) && !input.metadata.has_replicas_on(*node);
     actions.extend(leaving.into_iter().filter(has_no_replicas).map(Action::Retire));
     actions
-}
-
-/// Raises the feature level to the lowest that any node supports, once all have reported.
-fn plan_feature_level(input: &PlanInput<'_>) -> Option<RaiseFeatureLevel> {
-    let nodes = &input.metadata.nodes;
-    let level = |node: &NodeId| input.levels.get(node).copied().unwrap_or(0);
-    let to = nodes.keys().map(level).min()?;
-    let node_ids = nodes.keys().copied().collect();
-    (to > input.metadata.feature_level).then_some(RaiseFeatureLevel { to, node_ids })
 }
 
 /// Moves partitions off draining nodes, a bounded number at a time.
@@ -124,12 +107,11 @@ mod tests {
         }
     }
 
-    /// Builds facts in which all nodes are alive and support level 2.
+    /// Builds facts in which all nodes are alive.
     fn input(metadata: &Metadata) -> PlanInput<'_> {
         let active: Vec<NodeId> = metadata.active_nodes().map(|node| node.id).collect();
         PlanInput {
             metadata,
-            levels: metadata.nodes.keys().map(|id| (*id, 2)).collect(),
             eligible_nodes: placement::Nodes {
                 racks: active.iter().map(|id| (*id, String::new())).collect(),
                 alive: active.into_iter().collect(),
@@ -142,17 +124,6 @@ mod tests {
     #[test]
     fn healthy_cluster_needs_no_action() {
         assert_eq!(plan(input(&metadata(3, &[], &[&[1, 2, 3]]))), []);
-    }
-
-    #[test]
-    fn feature_level_rises_once_every_node_supports_it() {
-        let metadata = metadata(3, &[], &[]);
-        for (levels, to) in [([3, 3, 4], Some(3)), ([3, 3, 2], None), ([9, 9, 0], None)] {
-            let input = PlanInput { levels: (1..).zip(levels).collect(), ..input(&metadata) };
-            let raise = to.map(|to| RaiseFeatureLevel { to, node_ids: vec![1, 2, 3] });
-            let expected: Vec<Action> = raise.map(Action::RaiseFeatureLevel).into_iter().collect();
-            assert_eq!(plan(input), expected, "{levels:?}");
-        }
     }
 
     #[test]

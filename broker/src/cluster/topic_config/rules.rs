@@ -8,7 +8,7 @@ use super::{
     CLEANUP_POLICY, MAX_COMPACTION_LAG, MIN_COMPACTION_LAG, SCHEMA_VALIDATION, TopicConfig,
     invalid, max_compaction_lag_ms, timestamps,
 };
-use crate::error::BrokerError;
+use crate::error::{BrokerError, feature_level_message};
 
 /// The feature level from which all nodes honor Kafka's full range of values. For a value outside
 /// their own range, older nodes apply the key's default, and could then delete records.
@@ -63,11 +63,7 @@ pub(crate) fn adapt_to_level(
         return Ok(());
     }
     let too_new = |name: &str, what: &str| {
-        let why = format!(
-            "{what} needs feature level {KAFKA_RANGES_LEVEL}, and the cluster is at {level}: \
-             upgrade all of its nodes"
-        );
-        Err(invalid(name, why))
+        Err(invalid(name, feature_level_message(what, KAFKA_RANGES_LEVEL, level)))
     };
     if let Some(policies) = set.get_mut(CLEANUP_POLICY).filter(|it| *it == "delete,compact") {
         "compact,delete".clone_into(policies);

@@ -14,7 +14,7 @@ use super::super::records;
 use super::{GroupState, PendingOutput};
 use crate::error::{BrokerError, CapacityLimit};
 
-const UPGRADE_PENDING: &str = "has members that use Kafka's classic protocol, which can share a group with others only once all nodes are upgraded";
+const UPGRADE_PENDING: &str = "has members that use Kafka's classic protocol, which can share a group with others only after 'broker-cli cluster finalize'";
 const CUSTOM_ASSIGNOR: &str = "has classic members that are not consumers or use a custom assignor; stop them first, or use another group";
 const MEMBER_ID_TAKEN: &str = "has a classic member with this member id";
 

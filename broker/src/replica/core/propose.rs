@@ -17,13 +17,14 @@ use super::{
     Appended, COMMAND_BYTES_MAX, Conditions, Core, CoreResponse, EARLY_ACK_BYTES_MAX, Effects,
     FirstSequence, Proposal, ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
 };
-use crate::error::{BrokerError, TransactionErrorKind};
+use crate::error::{BrokerError, TransactionErrorKind, check_feature_level};
 use crate::replica::envelope::{EntryKind, Envelope};
 use crate::replica::keyed_batches::is_keyed;
 use crate::replica::marker::Marker;
 use crate::replica::marker_entry::MARKER_ENTRY_BYTES_MAX;
 use crate::replica::producers::RememberedBatch;
 use crate::replica::transactions::{EntryPosition, MarkerAction};
+use crate::time::JUMP_MS_MIN;
 
 impl Core {
     /// Proposes entries in order. Each gets a response once it reaches the requested durability.
@@ -44,6 +45,7 @@ impl Core {
             next_index: self.log.last_index() + 1,
             next_offset: self.log.next_offset(),
             append_time_ms: now_ms.max(self.derived.append_time_ms),
+            now_ms,
             bytes: 0,
             has_ordinary_batches: false,
         };
@@ -98,13 +100,7 @@ impl Core {
     ) -> Result<(), BrokerError> {
         let token = proposal.token;
         let needed = proposal.body.required_feature_level();
-        if needed > self.feature_level {
-            let why = format!(
-                "this needs feature level {needed}, and the cluster is at {}: upgrade all of its nodes",
-                self.feature_level
-            );
-            return Err(BrokerError::NotReady { why });
-        }
+        check_feature_level("this", needed, self.feature_level)?;
         let (kind, data, acks) = match proposal.body {
             ProposalBody::Batch {
                 conditions: Conditions { leader_epoch: Some(term), .. }, ..
@@ -251,8 +247,9 @@ impl Core {
         let acks = if is_too_far_ahead { Acks::QuorumFsync } else { acks };
         // Stamp the batch here, with the entry's append time. The acknowledgement reports
         // the same time, even for a retried batch, and timestamps stay in offset order.
+        let append_time_ms = draft.reported_time_ms(draft.append_time_ms);
         let batch = match conditions.stamps_append_time {
-            true => stamp_append_time(&batch, header, draft.append_time_ms),
+            true => stamp_append_time(&batch, header, append_time_ms),
             false => batch,
         };
         self.stage(header, draft);
@@ -266,7 +263,7 @@ impl Core {
                 base_offset: draft.next_offset - u64::from(header.offset_span()),
                 leader_epoch: self.raw.raft.term,
                 duplicate: false,
-                append_time_ms: draft.append_time_ms,
+                append_time_ms,
             },
             awaits_apply: false,
         };
@@ -428,7 +425,7 @@ impl Core {
             base_offset: original.offset,
             leader_epoch: original.term,
             duplicate: true,
-            append_time_ms: original.append_time_ms,
+            append_time_ms: draft.reported_time_ms(original.append_time_ms),
         };
         // An entry from an earlier term cannot be counted towards a quorum in this one, so wait for
         // its commit.
@@ -552,12 +549,20 @@ struct Draft {
     next_index: u64,
     next_offset: u64,
     append_time_ms: i64,
+    now_ms: i64,
     bytes: u64,
     /// Whether it has a batch or claim that must not use the disk reserve.
     has_ordinary_batches: bool,
 }
 
 impl Draft {
+    /// Returns an append time as clients see it. Those of entries never decrease, so they stay in
+    /// the future after one append under a fast clock.
+    fn reported_time_ms(&self, append_time_ms: i64) -> i64 {
+        let is_future = append_time_ms >= self.now_ms.saturating_add_unsigned(JUMP_MS_MIN);
+        if is_future { self.now_ms } else { append_time_ms }
+    }
+
     /// Takes the entries drafted so far. Later entries continue at the next index and offset.
     fn split(&mut self) -> Self {
         let rest = Self {

@@ -30,7 +30,7 @@ pub(super) enum Packet {
     /// The sender's wall-clock time.
     Clock {
         from_node: u64,
-        clock_ms: i64,
+        report: crate::time::TimeReport,
     },
     /// A node heartbeat.
     Heartbeat {

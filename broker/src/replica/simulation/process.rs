@@ -34,10 +34,10 @@ use crate::replica::input::{Input, MaySync};
 use crate::replica::members::Members;
 use crate::replica::sync_pacer::SyncUrgency;
 use crate::replica::syncer::PendingSync;
-use crate::replica::wall_clock::WallClock;
 use crate::replica::worker::{IterationResult, Worker};
 use crate::replica::worker_replica::Replica;
 use crate::replica::{PartitionHandle, convert};
+use crate::time::{ClusterClock, TimeReport};
 
 const SLICE: Duration = Duration::from_millis(SLICE_MS.unsigned_abs());
 const TICK: Duration = Duration::from_millis(SLICE_MS.unsigned_abs() * SLICES_PER_TICK);
@@ -164,8 +164,9 @@ impl Process {
             leader_changed: Arc::new(|_, _, _| {}),
         };
         let (files, receivers) = FileTasks::new();
-        let wall_clock = WallClock::new(Arc::clone(&config.clock), Arc::clone(&METRICS));
-        let peers = (&Arc::default(), &Arc::new(wall_clock));
+        let cluster_clock =
+            ClusterClock::standalone(Arc::clone(&config.clock), Arc::clone(&METRICS));
+        let peers = (&Arc::default(), &Arc::new(cluster_clock));
         let inbox = Arc::<Inbox>::default();
         let mut worker = new_worker(
             &config,
@@ -344,8 +345,8 @@ impl Process {
             }
             Packet::Appended { ack, from_node: node } => Input::PeerAppended { node, ack },
             Packet::Quiesce { incoming, from_node: node } => Input::Quiesce { node, incoming },
-            Packet::Clock { from_node, clock_ms } => {
-                return worker.wall_clock.record_peer(from_node, clock_ms);
+            Packet::Clock { from_node, report } => {
+                return worker.cluster_clock.record_peer(from_node, report);
             }
             Packet::Heartbeat { .. } if injected_bug == Some(InjectedBug::NeverWake) => return,
             Packet::Heartbeat { from_node, boots } => {
@@ -359,7 +360,7 @@ impl Process {
 /// Splits a batch into packets that can be lost individually.
 fn packets(from_node: u64, batch: PeerBatch) -> impl Iterator<Item = Packet> {
     let urgency = SyncUrgency::of(&batch);
-    let PeerBatch { messages, appended, quiesces, clock_ms, .. } = batch;
+    let PeerBatch { messages, appended, quiesces, clock_ms, cluster_time_ms, .. } = batch;
     let raft = messages.into_iter().map(move |sent| {
         let message = Box::new(sent.message.expect("a worker sends complete messages"));
         let (group, wants_appended) = (sent.group_id, sent.wants_appended);
@@ -368,6 +369,7 @@ fn packets(from_node: u64, batch: PeerBatch) -> impl Iterator<Item = Packet> {
     let appended = appended.into_iter().map(move |ack| Packet::Appended { ack, from_node });
     let quiesces =
         quiesces.into_iter().map(move |incoming| Packet::Quiesce { incoming, from_node });
-    let clock = (clock_ms != 0).then_some(Packet::Clock { from_node, clock_ms });
+    let report = TimeReport { clock_ms, cluster_time_ms };
+    let clock = (clock_ms != 0).then_some(Packet::Clock { from_node, report });
     raft.chain(appended).chain(quiesces).chain(clock)
 }

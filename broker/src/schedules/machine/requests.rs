@@ -153,8 +153,8 @@ impl Machine {
             _ if !self.is_suspended => Ok(at_ms.max(self.now.wall_ms)),
             Some(Time::AtMs(_)) => Ok(at_ms.max(0)),
             _ => Err(BrokerError::NotReady {
-                why: "a delay cannot be converted to a time, because the broker's clock jumped in \
-                      the last minute"
+                why: "a delay cannot be converted to a time, because the broker's clock has \
+                      jumped or disagrees with other nodes' clocks"
                     .to_owned(),
             }),
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
+use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_broker::config::Config;
 use highwater_client::{Client, FetchOptions, NewTopic, Record, Start};
 use highwater_proto::batch::{
@@ -285,9 +286,9 @@ async fn limit_can_be_raised_only_after_the_last_node_is_upgraded() {
     assert_eq!(produced.0, MESSAGE_TOO_LARGE);
 
     nodes.stop(2).await;
-    nodes.set_level(2, LARGE_BATCHES_LEVEL);
+    nodes.set_level(2, FEATURE_LEVEL);
     nodes.run_all().await;
-    let is_raised = |index| nodes.broker(index).node().feature_level() == LARGE_BATCHES_LEVEL;
+    let is_raised = |index| nodes.broker(index).node().feature_level() == FEATURE_LEVEL;
     until("the new level", || async { (0..3).all(is_raised) }).await;
     let error = raise("20971521").await.unwrap_err().to_string();
     assert!(error.contains(LIMIT) && error.contains("20971520"), "{error}");

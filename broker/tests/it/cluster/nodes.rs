@@ -1,6 +1,7 @@
 //! A test harness for an in-process cluster whose nodes restart on the same directories and ports.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::cluster::FEATURE_LEVEL;
@@ -12,6 +13,7 @@ use highwater_proto::v1;
 use highwater_testing::free_address;
 use tempfile::TempDir;
 
+use crate::clock::SettableClock;
 use crate::harness::*;
 
 /// The delay before a request is repeated during a failover.
@@ -28,6 +30,7 @@ pub(crate) struct Nodes {
     brokers: Vec<Option<Broker>>,
     /// The highest feature level that each node advertises.
     levels: Vec<u32>,
+    clocks: Vec<Arc<SettableClock>>,
     configs: Vec<Config>,
     dirs: Vec<TempDir>,
 }
@@ -40,6 +43,7 @@ impl Nodes {
         let config = |(dir, seed): (&TempDir, &String)| {
             let mut config = quick_config(dir);
             config.raft.tick_ms = 30;
+            config.cluster_finalize_after_ms = 0;
             config.node.seeds = seeds.clone();
             config.listen.internal = seed.clone();
             config.listen.client = free_address();
@@ -48,7 +52,8 @@ impl Nodes {
         };
         let configs = dirs.iter().zip(&seeds).map(config).collect();
         let levels = vec![FEATURE_LEVEL; seeds.len()];
-        Self { brokers: seeds.iter().map(|_| None).collect(), levels, configs, dirs }
+        let clocks = seeds.iter().map(|_| Arc::default()).collect();
+        Self { brokers: seeds.iter().map(|_| None).collect(), levels, clocks, configs, dirs }
     }
 
     /// Starts three nodes and waits until they are ready.
@@ -68,6 +73,7 @@ impl Nodes {
         config.listen.client = free_address();
         self.brokers.push(None);
         self.levels.push(FEATURE_LEVEL);
+        self.clocks.push(Arc::default());
         self.configs.push(config);
         self.dirs.push(dir);
         self.brokers.len() - 1
@@ -105,8 +111,11 @@ impl Nodes {
 
     pub(crate) async fn try_run(&mut self, index: usize) -> Result<(), StartError> {
         assert!(self.brokers[index].is_none(), "the node is already running");
-        let options =
-            BrokerOptions { feature_level: self.levels[index], ..BrokerOptions::default() };
+        let options = BrokerOptions {
+            feature_level: self.levels[index],
+            clock: self.clocks[index].clone(),
+            ..BrokerOptions::default()
+        };
         let broker = Broker::start_with(self.configs[index].clone(), options).await?;
         self.brokers[index] = Some(broker);
         Ok(())
@@ -116,6 +125,10 @@ impl Nodes {
     /// version.
     pub(crate) fn set_level(&mut self, index: usize, level: u32) {
         self.levels[index] = level;
+    }
+
+    pub(crate) fn clock(&self, index: usize) -> &SettableClock {
+        &self.clocks[index]
     }
 
     /// Stops a node and keeps its data directory.

@@ -36,10 +36,10 @@ impl Member {
     fn run(&mut self, binary: &Path) {
         self.process.binary = binary.to_owned();
         // The first release has no Kafka listener.
+        let variable = "HIGHWATER__KAFKA__LISTEN";
+        self.process.variables.retain(|(name, _)| *name != variable);
         if binary == Path::new(BROKER) {
-            self.process
-                .variables
-                .push(("HIGHWATER__KAFKA__LISTEN", self.kafka.to_string().into()));
+            self.process.variables.push((variable, self.kafka.to_string().into()));
         }
         self.process.run();
     }
@@ -180,8 +180,8 @@ async fn rolling_upgrade_from_889f87c_loses_no_event() {
     upgrade_under_load("889f87c").await;
 }
 
-/// Starts three nodes of `release`, and upgrades them one at a time while a client publishes.
-/// Transactions must fail while a node without them remains, and work afterwards.
+/// Starts three nodes of `release`, and upgrades, downgrades and upgrades them one at a time while
+/// a client publishes. Transactions that the release lacks must wait for finalization.
 async fn upgrade_under_load(release: &str) {
     let releases = std::env::var_os("HIGHWATER_RELEASES")
         .expect("set HIGHWATER_RELEASES to the directory that scripts/releases prints");
@@ -192,23 +192,31 @@ async fn upgrade_under_load(release: &str) {
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();
     client.admin().create_topic(NewTopic::new(TRANSACTIONAL_TOPIC).partitions(1)).await.unwrap();
     let done = AtomicBool::new(false);
+    let restart = async |member: &mut Member, binary: &Path| {
+        member.process.terminate();
+        assert_eq!(member.process.wait_exit().await.code(), Some(0));
+        member.run(binary);
+        member.process.ready().await;
+        healthy(&client).await;
+    };
     let upgrading = async {
         for index in 0..3 {
-            let member = &mut members.nodes[index];
-            member.process.terminate();
-            assert_eq!(member.process.wait_exit().await.code(), Some(0));
-            member.run(Path::new(BROKER));
-            member.process.ready().await;
-            healthy(&client).await;
-            if index == 1 && release != "889f87c" {
-                member.assert_rejects_transactions(&client).await;
-            }
+            restart(&mut members.nodes[index], Path::new(BROKER)).await;
             if index == 0 {
                 // A new node can join while most nodes run the old version.
                 members.join(4).await;
                 healthy(&client).await;
             }
         }
+        for binary in [&old, Path::new(BROKER)] {
+            for member in &mut members.nodes {
+                restart(member, binary).await;
+            }
+        }
+        if release != "889f87c" {
+            members.nodes[1].assert_rejects_transactions(&client).await;
+        }
+        until("finalization", || async { client.admin().finalize_upgrade().await.is_ok() }).await;
         done.store(true, Ordering::Release);
     };
     let (acknowledged, ()) = tokio::join!(publish(&client, &done), upgrading);

@@ -187,7 +187,7 @@ async fn raft_messages_that_impersonate_a_node_are_rejected() {
         version: "0.1.0".into(),
         feature_level: FEATURE_LEVEL,
         to_node_id: 1,
-        fences: Vec::new(),
+        ..Default::default()
     };
     let intruder =
         |issued: Option<&CertificateFiles>| Intruder::new(&address, &pki.authority, issued);

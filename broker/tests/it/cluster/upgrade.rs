@@ -1,9 +1,10 @@
 //! Rolling upgrades: mixed versions work together, and the feature level rises only after the last
-//! node is upgraded.
+//! node is upgraded and the upgrade is finalized.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_broker::cluster::FEATURE_LEVEL;
+use highwater_client::{Admin, Client};
 use highwater_proto::v1;
 use highwater_proto::v1::client_quota_service_client::ClientQuotaServiceClient;
 
@@ -61,6 +62,83 @@ async fn feature_level_rises_after_the_last_node_is_upgraded() {
     nodes.stop_all().await;
     nodes.run_all().await;
     assert_eq!(levels(&nodes, &[0, 1, 2]), [NEXT_LEVEL; 3]);
+    nodes.stop_all().await;
+}
+
+const HOUR_MS: u64 = 3_600_000;
+
+async fn admin(nodes: &Nodes) -> Admin {
+    Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap().admin()
+}
+
+/// Waits until health reports a rollback window of this length.
+async fn wait_for_window(nodes: &Nodes, remaining: &str) {
+    let admin = admin(nodes).await;
+    until(remaining, || async {
+        let health = admin.check_health(None).await;
+        health.is_ok_and(|it| it.notices.iter().any(|notice| notice.contains(remaining)))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_can_be_rolled_back_until_it_is_finalized() {
+    let mut nodes = Nodes::start(|config| config.cluster_finalize_after_ms = 24 * HOUR_MS).await;
+    for index in 0..3 {
+        restart(&mut nodes, index, NEXT_LEVEL).await;
+    }
+    wait_for_window(&nodes, "24 hours").await;
+    let admin = admin(&nodes).await;
+    let is_rejected = async |why: &str| {
+        admin.validate_finalize_upgrade().await.is_err_and(|it| it.to_string().contains(why))
+    };
+    nodes.stop(2).await;
+    until("a rejection", || is_rejected("node 3 is unreachable")).await;
+    nodes.set_level(2, FEATURE_LEVEL);
+    nodes.run_all().await;
+    until("a rejection", || is_rejected("node 3 supports only")).await;
+    admin.finalize_upgrade().await.unwrap_err();
+    assert_eq!(levels(&nodes, &[0, 1, 2]), [FEATURE_LEVEL; 3]);
+
+    restart(&mut nodes, 2, NEXT_LEVEL).await;
+    until("finalization", || async { admin.finalize_upgrade().await.is_ok() }).await;
+    until("the higher level", || async { levels(&nodes, &[0, 1, 2]) == [NEXT_LEVEL; 3] }).await;
+    let repeated = admin.finalize_upgrade().await.unwrap();
+    assert_eq!((repeated.from, repeated.to), (NEXT_LEVEL, NEXT_LEVEL));
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_window_survives_a_restart_and_starts_again_after_a_downgrade() {
+    let mut nodes = Nodes::prepare(|config| {
+        config.node.seeds.clear();
+        config.cluster_finalize_after_ms = 24 * HOUR_MS;
+    });
+    let restart_alone = async |nodes: &mut Nodes, level| {
+        nodes.stop_all().await;
+        nodes.set_level(0, level);
+        nodes.run(0).await;
+        nodes.all_ready().await;
+    };
+    let file = nodes.config(0).node.data_dir.join("rollback-window");
+    restart_alone(&mut nodes, FEATURE_LEVEL).await;
+    restart_alone(&mut nodes, NEXT_LEVEL).await;
+    until("the saved window", || async { file.exists() }).await;
+    let saved = std::fs::read(&file).unwrap();
+    nodes.clock(0).skip_ms(20 * HOUR_MS);
+    until("the saved progress", || async { std::fs::read(&file).unwrap() != saved }).await;
+    restart_alone(&mut nodes, NEXT_LEVEL).await;
+    wait_for_window(&nodes, "about 4 hours").await;
+
+    // Released versions leave the file as it is.
+    let saved = std::fs::read(&file).unwrap();
+    restart_alone(&mut nodes, FEATURE_LEVEL).await;
+    nodes.stop_all().await;
+    std::fs::write(&file, saved).unwrap();
+    restart_alone(&mut nodes, NEXT_LEVEL).await;
+    wait_for_window(&nodes, "about 24 hours").await;
+    nodes.clock(0).skip_ms(24 * HOUR_MS);
+    until("the higher level", || async { levels(&nodes, &[0]) == [NEXT_LEVEL] }).await;
     nodes.stop_all().await;
 }
 

@@ -52,7 +52,7 @@ async fn update_succeeds_only_if_the_feature_already_has_that_level() {
         ("group.version", 0, INVALID_UPDATE_VERSION, "fixed at 1"),
         ("streams.version", 1, INVALID_UPDATE_VERSION, "does not support"),
         ("nothing", 0, INVALID_UPDATE_VERSION, "no such feature"),
-        ("highwater.version", 5, INVALID_UPDATE_VERSION, "rises automatically"),
+        ("highwater.version", 5, INVALID_UPDATE_VERSION, "cluster finalize"),
     ] {
         for version in 0..=2 {
             let request = update_request(feature, level);

@@ -1,38 +1,20 @@
 //! Transaction timeouts follow the monotonic clock.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
 
-use highwater_broker::env::{Clock, SystemClock};
 use highwater_broker::{Broker, BrokerOptions};
 
 use super::*;
+use crate::clock::SettableClock;
 
 const DAY_MS: i64 = 86_400_000;
-
-#[derive(Debug)]
-struct JumpingClock {
-    system: SystemClock,
-    jump_ms: AtomicI64,
-}
-
-impl Clock for JumpingClock {
-    fn monotonic(&self) -> Duration {
-        self.system.monotonic()
-    }
-
-    fn wall_ms(&self) -> i64 {
-        self.system.wall_ms() + self.jump_ms.load(Ordering::Relaxed)
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wall_clock_jump_neither_shortens_nor_extends_a_timeout() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = quick_config(&dir);
     configure(&mut config);
-    let clock = Arc::new(JumpingClock { system: SystemClock::new(), jump_ms: AtomicI64::new(0) });
+    let clock = Arc::new(SettableClock::default());
     let options = BrokerOptions { clock: clock.clone(), ..BrokerOptions::default() };
     let broker = Broker::start_with(config, options).await.unwrap();
     soon("readiness", broker.wait_ready()).await;
@@ -43,7 +25,7 @@ async fn wall_clock_jump_neither_shortens_nor_extends_a_timeout() {
     for jump_ms in [DAY_MS, -DAY_MS] {
         let stalled =
             Producer::about_to_time_out(&client, "stalled", Protocol::Tv2, "stalled").await;
-        clock.jump_ms.store(jump_ms, Ordering::Relaxed);
+        clock.set_error_ms(jump_ms);
         stalled.wait_for("CompleteAbort").await;
     }
     patient.end(COMMIT).await;

@@ -24,7 +24,7 @@ use crate::config::{
 use crate::env::{Clock, SystemClock, Tasks, random_seed};
 use crate::metrics::Metrics;
 use crate::net::{Certificates, NodeTls, wait_until_set};
-use crate::rpc::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Servers};
+use crate::rpc::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Preflight, Servers};
 use crate::service::{FaultHook, Provider, Service};
 use crate::time::ClusterClock;
 use crate::traces::Traces;
@@ -155,10 +155,15 @@ impl Broker {
             clock.clone(),
         )?;
         let traces = Arc::new(traces);
+        let tasks = Tasks::new(tokio::runtime::Handle::current());
+        if config.tls_stage().is_transitional() {
+            Preflight::gather(&config, tls.nodes.clone(), tasks.clone())
+                .await
+                .check_authorization()?;
+        }
         let (sockets, http_socket) = Sockets::bind(&config).await?;
         let addresses = sockets.addresses()?;
         let http_address = http_socket.local_addr()?;
-        let tasks = Tasks::new(tokio::runtime::Handle::current());
         let (closing, closing_receiver) = watch::channel(false);
         let service_slot = http::ServiceSlot::default();
         let http = tasks.spawn(http::serve(
@@ -204,6 +209,7 @@ impl Broker {
             config,
             traces,
         );
+        let service = service.with_peer_stages(streams.stages());
         let service = Arc::new(service.with_fault_hook(options.screen).with_provider(provider));
         let _ = service_slot.set(Arc::clone(&service));
         let servers = Servers::new(Arc::clone(&service), tls.clone(), closing_receiver.clone());
@@ -232,6 +238,15 @@ impl Broker {
     pub fn check_files(config: &Config) -> Result<(), StartError> {
         load_certificates(&mut config.clone())?;
         Provider::open(config).map(|_| ())
+    }
+
+    /// Checks that a node with this configuration and version could rejoin the running nodes. It
+    /// changes nothing. Returns a warning for each node that could not be compared.
+    pub async fn check_cluster(config: &Config) -> Result<Vec<String>, StartError> {
+        let mut config = config.clone();
+        let tls = load_certificates(&mut config)?;
+        let tasks = Tasks::new(tokio::runtime::Handle::current());
+        Preflight::gather(&config, tls.nodes, tasks).await.check()
     }
 
     /// Spawns the background tasks. Here and in [`Broker::serve`], tasks are not `async` blocks,

@@ -7,6 +7,7 @@ mod addresses;
 mod credentials;
 mod error;
 mod groups;
+mod internal_tls;
 mod keys;
 mod schedules;
 mod schemas;
@@ -32,6 +33,8 @@ use crate::cluster::{ConfirmationPolicy, NodeConfig, NodeId};
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
 pub use error::{ConfigError, Origin};
+pub use internal_tls::InternalTlsMode;
+pub(crate) use internal_tls::TlsStage;
 pub use schedules::SchedulesSection;
 pub use schemas::SchemasSection;
 pub(crate) use schemas::{COMPATIBILITY_VALUES, SCHEMA_LISTENER};
@@ -313,6 +316,8 @@ pub struct Config {
     pub tls: TlsSection,
     /// TLS between nodes.
     pub internal_tls: InternalTlsSection,
+    /// `internal_tls.mode`: whether plaintext is still used between nodes.
+    pub internal_tls_mode: InternalTlsMode,
     /// Raft's clock.
     pub raft: RaftSection,
     /// Replica moves, leader balancing and replica replacement.

@@ -40,7 +40,12 @@ fn main() -> ExitCode {
         Err(error) => return exit_with_error(EXIT_CONFIG, &error.to_string()),
     };
     match command_line.invocation.command {
-        Some(Command::Config { command: ConfigCommand::Check }) => check(&config),
+        Some(Command::Config { command: ConfigCommand::Check }) => {
+            check(&config, command_line.cluster)
+        }
+        _ if command_line.cluster => {
+            exit_with_error(EXIT_CONFIG, "--cluster applies only to 'broker config check'")
+        }
         Some(Command::Config { command: ConfigCommand::Print }) => print(&config),
         None => run(config),
     }
@@ -52,15 +57,26 @@ fn exit_with_error(code: u8, why: &str) -> ExitCode {
     ExitCode::from(code)
 }
 
-fn check(config: &Config) -> ExitCode {
+fn check(config: &Config, against_cluster: bool) -> ExitCode {
     for warning in config.warnings().into_iter().chain(certificate_warnings(config)) {
         eprintln!("warning: {warning}");
     }
     if let Err(error) = Broker::check_files(config) {
         return exit_with_error(EXIT_CONFIG, &error.to_string());
     }
+    if against_cluster && let Err(error) = check_cluster(config) {
+        return exit_with_error(EXIT_CONFIG, &error.to_string());
+    }
     println!("the configuration is valid");
     ExitCode::SUCCESS
+}
+
+fn check_cluster(config: &Config) -> Result<(), StartError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    for warning in runtime.block_on(Broker::check_cluster(config))? {
+        eprintln!("warning: {}", escape::lines(&warning));
+    }
+    Ok(())
 }
 
 /// Prints every key as TOML, with its origin and accepted values in a comment.

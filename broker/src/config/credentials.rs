@@ -1,6 +1,6 @@
 //! Checks that the TLS and OIDC settings are consistent, without opening any files.
 
-use super::{Config, ConfigError, InternalTlsSection, OidcSection, TlsSection};
+use super::{Config, ConfigError, InternalTlsMode, InternalTlsSection, OidcSection, TlsSection};
 
 impl Config {
     pub(super) fn validate_tls(&self) -> Result<(), ConfigError> {
@@ -19,6 +19,18 @@ impl Config {
             return conflict(
                 missing,
                 "is missing: the three internal_tls files must be set together",
+            );
+        }
+        if self.internal_tls_mode != InternalTlsMode::Require && cert_file.is_none() {
+            return conflict(
+                "internal_tls.mode",
+                "needs a certificate: set internal_tls.cert_file, key_file and ca_file",
+            );
+        }
+        if self.tls_stage().is_transitional() && self.auth.is_initially_on {
+            return conflict(
+                "internal_tls.mode",
+                "must be 'require' with auth.initial = on; if the cluster exists already, remove auth.initial, which applies only to a new one",
             );
         }
         match &self.tls {

@@ -13,11 +13,11 @@ use highwater_proto::v1::CompatibilityLevel;
 use litemap::LiteMap;
 
 use super::{
-    AuthSection, ClusterSection, Config, GroupsSection, InternalTlsSection, KAFKA_ADDRESS,
-    KafkaSection, LimitsSection, ListenSection, LogFormat, LogSection, MetricsSection,
-    NamedListener, NodeSection, OidcOptions, OidcSection, RaftSection, SchedulesSection,
-    SchemasSection, StorageSection, TlsSection, TopicsSection, TracesSection, TransactionsSection,
-    WebOptions, WebSection, schemas, traces, web,
+    AuthSection, ClusterSection, Config, GroupsSection, InternalTlsMode, InternalTlsSection,
+    KAFKA_ADDRESS, KafkaSection, LimitsSection, ListenSection, LogFormat, LogSection,
+    MetricsSection, NamedListener, NodeSection, OidcOptions, OidcSection, RaftSection,
+    SchedulesSection, SchemasSection, StorageSection, TlsSection, TopicsSection, TracesSection,
+    TransactionsSection, WebOptions, WebSection, schemas, traces, web,
 };
 use crate::cluster::{ConfirmationPolicy, FINALIZE_AFTER_MS};
 use crate::metrics::SERIES_MAX;
@@ -342,6 +342,16 @@ pub(super) const KEYS: &[Key] = &[
     file!("internal_tls.cert_file", internal_tls.cert_file),
     file!("internal_tls.key_file", internal_tls.key_file),
     file!("internal_tls.ca_file", internal_tls.ca_file),
+    Key {
+        name: "internal_tls.mode",
+        values: InternalTlsMode::VALUES,
+        set: |config, text| {
+            config.internal_tls_mode = InternalTlsMode::from_name(text.trim())
+                .ok_or_else(|| format!("expected {}", InternalTlsMode::VALUES))?;
+            Ok(())
+        },
+        get: |config| config.internal_tls_mode.name().to_owned(),
+    },
     number!("raft.tick_ms", raft.tick_ms, 1..=10_000),
     number!("raft.heartbeat_ticks", raft.heartbeat_ticks, 1..=1_000),
     number!("raft.election_ticks", raft.election_ticks, 3..=10_000),
@@ -491,6 +501,7 @@ pub(super) fn defaults() -> Config {
             reload_ms: 10_000,
         },
         internal_tls: InternalTlsSection::default(),
+        internal_tls_mode: InternalTlsMode::default(),
         raft: RaftSection { tick_ms: 50, heartbeat_ticks: 2, election_ticks: 10 },
         cluster: ClusterSection { moves_max: 4, leader_balance_ms: 300_000, replace_damaged: true },
         topics: TopicsSection {
@@ -671,6 +682,13 @@ fn parse_text(text: &str) -> Option<String> {
 }
 
 fn parse_path(text: &str) -> Result<PathBuf, String> {
+    let is_scheme = |name: &str| {
+        name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+    };
+    if typed::value(text).split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme)) {
+        return Err("expected a local path, not a URL".to_owned());
+    }
     typed::path(text, std::env::var_os("HOME").as_deref())
 }
 

@@ -50,6 +50,10 @@ pub struct CommandLine {
     /// 127.0.0.1:8081]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub schema_listen: Option<String>,
+    /// With 'config check': also check that a node with this configuration and version could
+    /// rejoin the running nodes
+    #[arg(long, global = true, env = "HIGHWATER_CHECK_CLUSTER", display_order = 101)]
+    pub cluster: bool,
 }
 
 impl CommandLine {

@@ -512,3 +512,17 @@ fn compose_files_are_valid_configurations() {
     }
     assert!(variables.len() > 10, "{variables:?}");
 }
+
+#[test]
+fn internal_tls_mode_needs_a_known_name_and_a_certificate() {
+    assert!(error_text(&["internal_tls.mode=off"]).contains("accept, prefer or require"));
+    assert!(error_text(&["internal_tls.mode=accept"]).contains("needs a certificate"));
+    let warnings = load_set(&["internal_tls.mode=require"]).unwrap().warnings();
+    assert!(warnings[0].contains("has no effect"), "{warnings:?}");
+}
+
+#[test]
+fn url_is_not_a_path() {
+    assert!(error_text(&["node.data_dir=s3://bucket"]).contains("not a URL"));
+    load_set(&["node.data_dir=./s3://bucket"]).unwrap();
+}

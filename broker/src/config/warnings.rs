@@ -1,7 +1,7 @@
 //! Warnings about listeners that other machines can reach without TLS or authentication.
 
 use super::keys::{self, ListenerProtocol};
-use super::{Config, DEFAULT_LISTENER, KAFKA_PREFIX, is_loopback, split_address};
+use super::{Config, DEFAULT_LISTENER, KAFKA_PREFIX, TlsStage, is_loopback, split_address};
 
 impl Config {
     /// Settings that are valid but unsafe, one line each. Assumes that authorization is as
@@ -21,7 +21,17 @@ impl Config {
                      network"
                 ))
             })
+            .chain(self.unused_mode_warning())
             .collect()
+    }
+
+    /// Not an error, because `config print` writes the default mode, and its output must load.
+    fn unused_mode_warning(&self) -> Option<String> {
+        let is_set = self.origins.contains_key("internal_tls.mode");
+        (is_set && self.tls_stage() == TlsStage::Off).then(|| {
+            "internal_tls.mode has no effect without internal_tls.cert_file: nodes use plaintext"
+                .to_owned()
+        })
     }
 
     fn missing_protection(&self, key: &str, is_auth_on: bool) -> Option<&'static str> {
@@ -33,7 +43,7 @@ impl Config {
         let neither = "without TLS or authentication";
         match key {
             "listen.http" => Some("and serves health and metrics to any caller"),
-            "listen.internal" => self.internal_tls.cert_file.is_none().then_some(neither),
+            "listen.internal" => (self.tls_stage() != TlsStage::REQUIRE).then_some(neither),
             _ if self.is_plain(&listener) => Some(if is_auth_on { "without TLS" } else { neither }),
             _ if is_auth_on || self.tls.client_ca_file.is_some() => None,
             _ => Some("without authentication ('broker-cli auth on', or tls.client_ca_file)"),

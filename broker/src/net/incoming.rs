@@ -19,10 +19,11 @@ use super::connection_slots::ConnectionSlot;
 use super::in_flight::{ByteBudget, InFlight};
 use super::large_requests::{LargeRequests, RequestGate};
 use super::single_log_throttle::LogThrottle;
-use super::tls::{ClientTls, NodeTls};
+use super::tls::{ClientTls, NodeTls, TLS_HANDSHAKE_RECORD};
 use super::wire::PlainOrTls;
 use crate::access::password_cache::Fingerprint;
 use crate::cluster::NodeId;
+use crate::config::InternalTlsMode;
 use crate::metrics::{GaugeGuard, Metrics};
 
 /// Backoff after a failed accept, for example when file descriptors run out.
@@ -239,10 +240,9 @@ pub(crate) fn accept_nodes(
     protocol_start: ProtocolStart,
 ) -> ConnectionStream<Caller> {
     let handshakes = accept_loop(listener).map(move |stream| {
-        let acceptor = tls.as_ref().map(|tls| tls.acceptor());
-        let metrics = Arc::clone(&metrics);
+        let (tls, metrics) = (tls.clone(), Arc::clone(&metrics));
         async move {
-            let identified = handshake(stream, acceptor).await.and_then(|wire| {
+            let identified = node_handshake(stream, tls).await.and_then(|wire| {
                 let node = wire.node()?;
                 let greeting = Greeting::expect_bytes(protocol_start.greeting_bytes);
                 Ok((Caller { node }, Socket { wire, greeting, _guard: None }))
@@ -258,6 +258,23 @@ pub(crate) fn accept_nodes(
         }
     });
     handshakes.buffer_unordered(HANDSHAKES_MAX).filter_map(std::future::ready).boxed()
+}
+
+/// Performs the TLS handshake with a node, unless it starts in plaintext and the mode allows that.
+async fn node_handshake(
+    stream: TcpStream,
+    tls: Option<Arc<NodeTls>>,
+) -> Result<PlainOrTls, String> {
+    let Some(tls) = tls else { return handshake(stream, None).await };
+    let is_tls = tls.mode() == InternalTlsMode::Require
+        || starts_with_tls(&stream).await.map_err(|error| error.to_string())?;
+    handshake(stream, is_tls.then(|| tls.acceptor())).await
+}
+
+async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
+    let mut first = [0];
+    tokio::time::timeout(GREETING_TIMEOUT, stream.peek(&mut first)).await??;
+    Ok(first == [TLS_HANDSHAKE_RECORD])
 }
 
 /// Accepts connections for probes and metrics, without TLS or a connection limit.

@@ -9,6 +9,7 @@ mod in_flight;
 mod incoming;
 mod large_requests;
 mod log_throttle;
+mod peer_stages;
 mod proxy;
 mod resolver;
 mod serving;
@@ -27,11 +28,12 @@ pub(crate) use incoming::{
 };
 pub(crate) use large_requests::{LargeRequests, RequestAdmission};
 pub(crate) use log_throttle::KeyedLogThrottle;
+pub(crate) use peer_stages::PeerStages;
 pub(crate) use resolver::CachingResolver;
 pub(crate) use serving::{run_http, serve_each};
 pub(crate) use single_log_throttle::LogThrottle;
 pub use tls::certificate_warnings;
-pub(crate) use tls::{Certificates, NodeTls, TlsFileError};
+pub(crate) use tls::{Certificates, NodeTls, TLS_ALERT_RECORD, TlsFileError};
 pub(crate) use wire::PlainOrTls;
 
 use tokio::sync::watch;

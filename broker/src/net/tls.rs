@@ -23,13 +23,18 @@ use webpki::EndEntityCert;
 use super::certificate_check::{AdvertisedHost, rejection_reasons};
 use super::certificate_expiry::not_after;
 use crate::cluster::{NodeId, StartError};
-use crate::config::{Config, DEFAULT_LISTENER, InternalTlsSection, TlsSection};
+use crate::config::{Config, DEFAULT_LISTENER, InternalTlsMode, InternalTlsSection, TlsSection};
 use crate::env::Tasks;
 use crate::error::read_advice;
 use crate::metrics::Metrics;
 
 /// The ALPN protocol ID of HTTP/2, which gRPC uses.
 const ALPN_H2: &[u8] = b"h2";
+
+/// The first byte of a TLS alert record (RFC 8446, section 5.1).
+pub(crate) const TLS_ALERT_RECORD: u8 = 21;
+/// The first byte of a TLS handshake record. The HTTP/2 preface starts with `P`.
+pub(super) const TLS_HANDSHAKE_RECORD: u8 = 22;
 
 /// The prefix of the URI subject alternative name that identifies a node. The node ID follows.
 const NODE_URI: &str = "highwater://node/";
@@ -436,6 +441,7 @@ pub fn certificate_warnings(config: &Config) -> Vec<String> {
 /// its node ID.
 pub(crate) struct NodeTls {
     node: NodeId,
+    mode: InternalTlsMode,
     configs: Reloadable<NodeConfigs>,
 }
 
@@ -460,7 +466,11 @@ impl NodeTls {
             ca: Some(ConfiguredFile::new("internal_tls.ca_file", ca)),
         };
         let configs = Reloadable::load(files, Files::configs)?;
-        Ok(Some(Arc::new(Self { node: configs.current().node, configs })))
+        Ok(Some(Arc::new(Self {
+            node: configs.current().node,
+            mode: config.internal_tls_mode,
+            configs,
+        })))
     }
 
     fn reload(&self) -> Reload {
@@ -476,6 +486,10 @@ impl NodeTls {
     /// This node's ID, according to its certificate.
     pub(crate) fn node(&self) -> NodeId {
         self.node
+    }
+
+    pub(crate) fn mode(&self) -> InternalTlsMode {
+        self.mode
     }
 
     /// Returns an acceptor with the current certificate.

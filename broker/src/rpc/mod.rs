@@ -44,7 +44,7 @@ use tonic::service::Routes;
 use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
 
-pub(crate) use peers::{Dialer, GrpcPeerCalls, GrpcPeerStreams};
+pub(crate) use peers::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Preflight};
 pub(crate) use preface::HTTP2_PREFACE;
 pub(crate) use serve::serve_http2;
 

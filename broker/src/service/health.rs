@@ -259,6 +259,12 @@ impl Service {
         }
         health.in_progress = self.node.in_progress_with_names(name);
         health.notices = self.node.other_clusters();
+        for (node, why) in self.tls_mismatches() {
+            if let Some(dead) = health.dead_nodes.iter_mut().find(|dead| dead.id == node) {
+                dead.remedy = "It is running: correct the internal_tls.mode mismatch.".to_owned();
+            }
+            health.operator_problem(why);
+        }
         let fragile = found.fragile_topics.iter();
         health.advice = fragile
             .map(|(replicas, topics)| fragile_topic_notice(&view, *replicas, topics, name))
@@ -266,6 +272,7 @@ impl Service {
         let transactions = found.transactions.iter();
         health.advice.extend(transactions.map(|it| self.long_open_notice(principal, it)));
         health.advice.extend(self.node.rollback_notice());
+        health.advice.extend(self.weak_tls_notice());
         health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
         health
     }

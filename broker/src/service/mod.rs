@@ -39,6 +39,7 @@ mod group_visibility;
 mod groups;
 mod groups_everywhere;
 mod health;
+mod internal_tls;
 mod isolation;
 mod kafka_members;
 mod kafka_offsets;
@@ -191,7 +192,7 @@ use crate::groups::Groups;
 pub(crate) use crate::groups::{dead_letter_topic_of, is_dead_letter_topic, requeue_group_of};
 pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
-use crate::net::{ConnectionCounts, KeyedLogThrottle};
+use crate::net::{ConnectionCounts, KeyedLogThrottle, PeerStages};
 use crate::queues::Queues;
 pub(crate) use crate::replica::{
     EpochEnd, Outcome, ProducerDescription, ProducerEpoch, STATE_BYTES_MAX,
@@ -239,6 +240,7 @@ pub(crate) struct Service {
     connection_counts: Arc<ConnectionCounts>,
     /// The OpenID Connect provider whose tokens are accepted.
     provider: Option<Provider>,
+    peer_stages: Arc<PeerStages>,
     responders: Arc<Responders>,
     request_limits: RequestLimits,
     /// Limits the log lines of `auth observe`.
@@ -326,6 +328,7 @@ impl Service {
             quota_buckets: QuotaBuckets::default(),
             connection_counts: Arc::default(),
             provider: None,
+            peer_stages: Arc::default(),
             responders: Arc::default(),
             request_limits: RequestLimits::default(),
             observed_denials: KeyedLogThrottle::default(),
@@ -336,6 +339,11 @@ impl Service {
     /// Sets the identity provider whose tokens are accepted.
     pub(crate) fn with_provider(self, provider: Option<Provider>) -> Self {
         Self { provider, ..self }
+    }
+
+    /// Sets the source of the other nodes' TLS stages.
+    pub(crate) fn with_peer_stages(self, peer_stages: Arc<PeerStages>) -> Self {
+        Self { peer_stages, ..self }
     }
 
     /// Sets the hook through which tests inject failures.

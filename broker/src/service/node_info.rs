@@ -48,7 +48,14 @@ impl Service {
     }
 
     pub(crate) fn ready_state(&self) -> ReadyState {
-        self.node.ready_state()
+        let mut state = self.node.ready_state();
+        if !state.ready {
+            let mismatches = self.tls_mismatches().into_values();
+            state
+                .checks
+                .extend(mismatches.map(|why| format!("{} peers: {why}", ReadyState::WAITING)));
+        }
+        state
     }
 
     /// Logs the unprotected listeners once the node is ready: only then does it know whether its

@@ -67,14 +67,8 @@ impl Service {
             AuthState::Observe => "observe",
             AuthState::On => "on",
         };
-        let view = node.shared_member_view()?;
-        let is_alone = view.nodes.len() == 1 && self.config.is_internal_loopback();
-        if state == AuthState::On && self.config.internal_tls.cert_file.is_none() && !is_alone {
-            return invalid(
-                "state",
-                "the internal port would bypass authorization: first set \
-                 internal_tls on every node (docs/security.md)",
-            );
+        if state == AuthState::On {
+            self.check_internal_ports_secured().await?;
         }
         node.edit_access(Edit::SetState(state.into())).await?;
         self.audit_change(principal, Resource::Cluster.to_string(), format!("auth {state_name}"));

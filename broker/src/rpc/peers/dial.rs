@@ -10,6 +10,8 @@ use futures::future::BoxFuture;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tokio_rustls::rustls::pki_types::{IpAddr, Ipv4Addr, ServerName};
 use tonic::ConnectError;
@@ -17,11 +19,14 @@ use tonic::transport::{Channel, Endpoint, Error};
 use tower::ServiceExt;
 use tower::util::ServiceFn;
 
+use super::failures::tls_error;
 use crate::cluster::NodeId;
+use crate::config::{InternalTlsMode, TlsStage};
 use crate::env::Tasks;
-use crate::net::{CachingResolver, NodeTls, PlainOrTls};
+use crate::net::{CachingResolver, NodeTls, PlainOrTls, TLS_ALERT_RECORD};
 use crate::rpc::{
-    CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
+    CONNECTION_WINDOW_BYTES, HTTP2_PREFACE, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
+    STREAM_WINDOW_BYTES,
 };
 
 /// The timeout for connecting, and again for the TLS handshake.
@@ -39,19 +44,35 @@ type Connecting = BoxFuture<'static, Result<TokioIo<PlainOrTls>, ConnectError>>;
 #[derive(Clone)]
 pub(crate) struct Dialer {
     tls: Option<Arc<NodeTls>>,
+    stage: TlsStage,
     tasks: Tasks,
     sockets: HttpConnector<CachingResolver>,
 }
 
 impl Dialer {
-    /// Creates a dialer that uses mutual TLS, or plaintext if `tls` is `None`.
+    /// Creates a dialer that uses mutual TLS, or plaintext if `tls` is `None` or in mode `accept`.
     pub(crate) fn new(tls: Option<Arc<NodeTls>>, tasks: Tasks) -> Self {
-        Self { tls, tasks, sockets: CachingResolver::new().connector(CONNECT_TIMEOUT) }
+        let stage = tls.as_ref().map_or(TlsStage::Off, |tls| TlsStage::On(tls.mode()));
+        Self { tls, stage, tasks, sockets: CachingResolver::new().connector(CONNECT_TIMEOUT) }
     }
 
-    /// Connects to a node.
-    pub(super) async fn connect(&self, address: &str, node: NodeId) -> Result<Channel, Error> {
-        let connector = self.connector(address, Box::new(move |_| vec![node]));
+    /// Returns a dialer in another mode. Without a certificate it still dials plaintext.
+    pub(super) fn with_mode(&self, mode: InternalTlsMode) -> Self {
+        let stage = self.tls.as_ref().map_or(TlsStage::Off, |_| TlsStage::On(mode));
+        Self { stage, ..self.clone() }
+    }
+
+    pub(super) fn stage(&self) -> TlsStage {
+        self.stage
+    }
+
+    /// Connects to `node`, or to any node of the cluster.
+    pub(super) async fn connect(
+        &self,
+        address: &str,
+        node: Option<NodeId>,
+    ) -> Result<Channel, Error> {
+        let connector = self.connector(address, Box::new(move |_| Vec::from_iter(node)));
         Channel::connect(connector, self.endpoint(address)?).await
     }
 
@@ -75,10 +96,10 @@ impl Dialer {
 
     /// Opens a connection. Name resolution, connecting and the TLS handshake each have a timeout.
     async fn open(&self, address: &str, nodes: &[NodeId]) -> io::Result<TokioIo<PlainOrTls>> {
-        let to = format!("http://{address}").parse::<Uri>().map_err(io::Error::other)?;
-        let stream = self.sockets.clone().oneshot(to).await.map_err(io::Error::other)?;
-        let stream = stream.into_inner();
-        let Some(tls) = &self.tls else { return Ok(TokioIo::new(PlainOrTls::Plain(stream))) };
+        let stream = self.open_socket(address).await?;
+        let Some(tls) = self.tls.as_ref().filter(|_| self.stage.dials_tls()) else {
+            return Ok(TokioIo::new(PlainOrTls::Plain(stream)));
+        };
         // The server name is neither sent nor verified: the node id in the certificate is checked
         // instead.
         let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([0, 0, 0, 0])));
@@ -94,6 +115,29 @@ impl Dialer {
             }
             _ => Ok(TokioIo::new(transport)),
         }
+    }
+
+    async fn open_socket(&self, address: &str) -> io::Result<TcpStream> {
+        let to = format!("http://{address}").parse::<Uri>().map_err(io::Error::other)?;
+        Ok(self.sockets.clone().oneshot(to).await.map_err(io::Error::other)?.into_inner())
+    }
+
+    /// Whether the listener at `address` responds to plaintext with a TLS alert. An HTTP/2 client
+    /// reports that only as a broken connection.
+    pub(super) async fn requires_tls(&self, address: &str) -> bool {
+        let first_byte = async {
+            let mut stream = self.open_socket(address).await?;
+            stream.write_all(HTTP2_PREFACE).await?;
+            stream.read_u8().await
+        };
+        matches!(tokio::time::timeout(CONNECT_TIMEOUT, first_byte).await, Ok(Ok(TLS_ALERT_RECORD)))
+    }
+
+    /// Whether the listener at `address` follows the TLS handshake with an alert.
+    pub(super) async fn is_certificate_rejected(&self, address: &str) -> bool {
+        let first_byte = async { self.open(address, &[]).await?.into_inner().read_u8().await };
+        let outcome = tokio::time::timeout(CONNECT_TIMEOUT, first_byte).await;
+        matches!(outcome, Ok(Err(error)) if tls_error(&error).is_some())
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {

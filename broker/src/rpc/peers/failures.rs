@@ -1,5 +1,9 @@
 //! Classifies failed calls to other nodes as rejected or unreachable.
 
+use std::error::Error;
+use std::io;
+
+use tokio_rustls::rustls;
 use tonic::Status;
 use tonic_types::StatusExt;
 
@@ -23,6 +27,22 @@ pub(in crate::rpc) fn peer_error(address: &str, status: &Status) -> PeerError {
 
 /// Whether a call certainly did not arrive: there was no connection to send it on.
 pub(super) fn was_not_sent(status: &Status) -> bool {
-    let mut causes = std::iter::successors(std::error::Error::source(status), |it| it.source());
-    causes.any(|cause| cause.is::<tonic::ConnectError>())
+    chain(status).any(|cause| cause.is::<tonic::ConnectError>())
+}
+
+/// Returns the TLS error that caused a failure, if any.
+pub(super) fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
+    // `io::Error::source` skips the error that it wraps.
+    chain(error).find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref())
+}
+
+/// Formats an error with its causes. On its own, tonic's error is just "transport error".
+pub(super) fn format_with_causes(error: &(dyn Error + 'static)) -> String {
+    let mut texts: Vec<String> = chain(error).map(|cause| cause.to_string()).collect();
+    texts.dedup();
+    texts.join(": ")
+}
+
+fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&cause| cause.source())
 }

@@ -10,6 +10,8 @@ mod node_methods;
 mod nodes;
 mod peer_calls;
 mod peer_streams;
+mod preflight;
+mod probe;
 mod raft_transport;
 mod sender;
 
@@ -17,4 +19,5 @@ pub(crate) use dial::Dialer;
 pub(super) use nodes::NodeService;
 pub(crate) use peer_calls::GrpcPeerCalls;
 pub(crate) use peer_streams::GrpcPeerStreams;
+pub(crate) use preflight::Preflight;
 pub(super) use raft_transport::RaftTransport;

@@ -11,8 +11,8 @@ use highwater_proto::isolation::Isolation;
 use highwater_proto::{internal, v1};
 use tonic::{Request, Response, Status};
 
-use super::node_methods;
 use super::sender::{Sender, check_node};
+use super::{node_methods, probe};
 use crate::cluster::{Node, was_removed};
 use crate::error::BrokerError;
 use crate::net::InFlight;
@@ -113,7 +113,10 @@ impl NodeService {
         // Ignore the member if its claimed id differs from its certificate.
         request.member =
             request.member.filter(|it| check_node(certificate_node, it.node_id).is_ok());
-        Ok(Response::new(self.node().founding_state(&request)))
+        let mut response = Response::new(self.node().founding_state(&request));
+        let stage = self.context.config.tls_stage();
+        probe::insert_report(response.metadata_mut(), stage, &self.node().shared_view());
+        Ok(response)
     }
 
     async fn promise_founding(

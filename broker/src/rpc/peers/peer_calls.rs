@@ -150,10 +150,16 @@ impl PeerCalls for GrpcPeerCalls {
     ) -> Result<internal::GetFoundingStateResponse, PeerError> {
         let channel = self.channel(address, ExpectedPeer::Any)?;
         let (message, wait) = (AnyMessage::new(request), Duration::ZERO);
-        decode(
-            address,
-            self.exchange(channel, node_methods::GET_FOUNDING_STATE, message, wait).await,
-        )
+        let response =
+            self.exchange(channel, node_methods::GET_FOUNDING_STATE, message, wait).await;
+        // A node that bootstraps or joins has no Raft streams yet that would report a mismatch.
+        if let Err(status) = &response
+            && let Some(peer) = self.dialer.diagnose(address, status).await
+            && let Some(why) = self.dialer.stage().mismatch("this node", peer, "that node")
+        {
+            return Err(PeerError::Unreachable { address: address.to_owned(), why });
+        }
+        decode(address, response)
     }
 
     async fn promise_founding(

@@ -16,12 +16,15 @@ use highwater_transport::grpc;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
+use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use super::dial::Dialer;
+use super::probe::ProbeError;
 use crate::cluster::NodeId;
 use crate::cluster::peer::{PeerEvents, PeerStreams};
 use crate::env::Tasks;
+use crate::net::PeerStages;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 
 /// The limit on batches queued for one peer.
@@ -51,6 +54,7 @@ type Events = watch::Receiver<Option<Arc<dyn PeerEvents>>>;
 pub(crate) struct GrpcPeerStreams {
     tasks: Tasks,
     dialer: Dialer,
+    stages: Arc<PeerStages>,
     peers: Mutex<HashMap<NodeId, Peer>>,
     events: watch::Sender<Option<Arc<dyn PeerEvents>>>,
 }
@@ -103,7 +107,18 @@ impl Queue {
 impl GrpcPeerStreams {
     /// Creates the transport. Streams start once peers and an event handler are set.
     pub(crate) fn new(tasks: Tasks, dialer: Dialer) -> Self {
-        Self { tasks, dialer, peers: Mutex::new(HashMap::new()), events: watch::Sender::new(None) }
+        Self {
+            tasks,
+            stages: Arc::default(),
+            dialer,
+            peers: Mutex::new(HashMap::new()),
+            events: watch::Sender::new(None),
+        }
+    }
+
+    /// Returns the peers' TLS stages, which every connection attempt updates.
+    pub(crate) fn stages(&self) -> Arc<PeerStages> {
+        Arc::clone(&self.stages)
     }
 
     /// Returns the peers at this address.
@@ -128,6 +143,7 @@ impl GrpcPeerStreams {
         let slot = QueueSlot::default();
         let connection = Connection {
             dialer: self.dialer.clone(),
+            stages: self.stages(),
             node,
             address: address.clone(),
             slot: Arc::clone(&slot),
@@ -153,6 +169,7 @@ impl PeerStreams for GrpcPeerStreams {
             let kept = current.remove(&node).filter(|peer| peer.address == address);
             next.insert(node, kept.unwrap_or_else(|| self.start(node, address)));
         }
+        self.stages.retain(|node| next.contains_key(node));
         *current = next;
     }
 
@@ -165,6 +182,7 @@ impl PeerStreams for GrpcPeerStreams {
 /// The task that maintains the stream to one peer.
 struct Connection {
     dialer: Dialer,
+    stages: Arc<PeerStages>,
     node: NodeId,
     address: String,
     slot: QueueSlot,
@@ -205,14 +223,26 @@ impl Connection {
         }
     }
 
+    /// Connects, and records the peer's TLS stage. Fails if either node cannot dial the other:
+    /// Raft needs both directions, and one alone would make the peer appear alive.
+    async fn connect(&self) -> Result<Channel, String> {
+        let probed = self.dialer.probe(&self.address, Some(self.node)).await;
+        let stage =
+            probed.as_ref().map_or_else(ProbeError::stage, |(_, report)| Some(report.stage));
+        self.stages.record(self.node, stage);
+        match stage.and_then(|peer| self.dialer.stage().mismatch("this node", peer, "the peer")) {
+            Some(why) => Err(why),
+            None => probed.map(|(channel, _)| channel).map_err(|error| error.to_string()),
+        }
+    }
+
     /// Connects, performs the handshake, and runs the stream until it ends.
     async fn exchange(
         &self,
         events: &dyn PeerEvents,
         backoff: &mut Duration,
     ) -> Result<(), String> {
-        let connected = self.dialer.connect(&self.address, self.node).await;
-        let channel = connected.map_err(|error| format_with_causes(&error))?;
+        let channel = self.connect().await?;
         let (queue, batches) = Queue::new();
         let outbound = outbound(events.own_hello(self.node), batches, Arc::clone(&queue.bytes));
         let handshake = async {
@@ -264,12 +294,6 @@ fn outbound(
         Some((request, (None, batches, bytes)))
     });
     Box::pin(messages)
-}
-
-/// Formats an error with its causes. On its own, tonic's error is just "transport error".
-fn format_with_causes(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 /// Estimates the encoded size of a Raft message.

@@ -1,5 +1,7 @@
 //! Mutual TLS between nodes: the cluster works as usual and rejects all other peers.
 
+mod modes;
+
 use highwater_broker::StartError;
 use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_broker::config::Config;

@@ -5,8 +5,10 @@ Each function below `Chart` is one rule. Called with the chart's folder, the fir
 
 import re
 import shlex
+import shutil
 import sys
 from pathlib import Path
+from typing import Any
 
 import helm_python as helm
 import kubernetes_validate
@@ -51,6 +53,16 @@ VALUES = {
     "without a schema registry": {"schemas": {"enabled": False}},
     "IPv6": {"config": {"listen.client": "[::]:7420", "listen.internal": "[::]:7421", "web.listen": "[::]:7424", "node.rack": "a"}},
     "overridden with false": {"web": {"allowChanges": True}, "config": {"web.allow_changes": False}},
+    "moving to TLS": {"tls": {"secret": "clients", "requireClientCertificates": True}, "internalTls": {"secret": "nodes", "mode": "accept"}},
+    "integrated": {
+        "podLabels": {"team": "events"},
+        "serviceAccount": {"create": True, "annotations": {"example.org/role": "backups"}},
+        "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}, "interval": "15s"},
+        "podSecurityContext": {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": "auto"},
+        "extraEnv": [{"name": "HIGHWATER__NODE__RACK", "valueFrom": {"secretKeyRef": {"name": "site", "key": "rack"}}}],
+        "extraEnvFrom": [{"secretRef": {"name": "traces"}}],
+    },
+    "existing service account": {"serviceAccount": {"name": "brokers", "automountToken": True}},
     "configured": {
         "kafka": {"enabled": False},
         "config": {"topics.auto_create": True, "groups.offsets_retention_ms": 2592000000, "log.level": 'info,raft="warn"'},
@@ -63,7 +75,15 @@ VALUES = {
     },
 }
 
+TLS_STEPS: dict[str, dict[str, Any]] = {
+    "off": {},
+    **{mode: {"internalTls": {"secret": "nodes", "mode": mode}} for mode in ("accept", "prefer", "require")},
+}
+
 REFUSED = {
+    "a TLS mode without certificates": {"internalTls": {"mode": "accept"}},
+    "a label that breaks the selectors": {"podLabels": {"app.kubernetes.io/name": "other"}},
+    "annotations for an account that the chart does not create": {"serviceAccount": {"annotations": {"a": "b"}}},
     "more founders than nodes": {"founders": 5, "replicas": 3},
     "an even number of founders": {"founders": 2},
     "a value that does not exist": {"replicaCount": 3},
@@ -80,7 +100,7 @@ class Chart:
 
     def __init__(self, chart, values):
         self.values = chart.merge_values(values)
-        rendered = chart.render(values, name="highwater", namespace="events")
+        rendered = chart.render(values, name="highwater", namespace="events", is_upgrade=True)
         texts = [text for path, text in rendered.items() if path.endswith(".yaml")]
         self.notes = next(text for path, text in rendered.items() if path.endswith("NOTES.txt"))
         self.objects = [it for text in texts for it in yaml.safe_load_all(text) if it]
@@ -107,6 +127,8 @@ class Chart:
 
 def objects_fit_their_schemas(chart):
     for it in chart.objects:
+        if it["kind"] == "ServiceMonitor":  # A custom resource, for which Kubernetes has no schema.
+            continue
         for version in KUBERNETES:
             kubernetes_validate.validate(it, version, strict=True)
 
@@ -239,6 +261,52 @@ def the_notes_name_what_a_certificate_must_cover(chart: Chart) -> None:
     assert "highwater.events.svc and *.highwater-nodes.events.svc" in chart.notes
 
 
+def the_config_check_sees_what_each_pod_would(chart: Chart) -> None:
+    if not chart.values["upgradeCheck"]["enabled"]:
+        return
+    job = chart.one("Job", "highwater-config-check")
+    assert job["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade,pre-rollback"
+    pod = job["spec"]["template"]["spec"]
+    assert pod["volumes"][1:] == chart.pod.get("volumes", []) and pod["securityContext"] == chart.pod["securityContext"]
+    assert pod.get("serviceAccountName") not in [it["metadata"]["name"] for it in chart.all("ServiceAccount")]
+    assert len(pod["containers"]) == chart.values["replicas"]
+    for number, container in enumerate(pod["containers"]):
+        own = [{"name": "HIGHWATER_CHECK_CLUSTER", "value": "true"}, {"name": "POD_NAME", "value": f"highwater-{number}"}]
+        assert container["env"] == own + chart.broker["env"][1:]
+        assert all(container.get(key) == chart.broker.get(key) for key in ("image", "envFrom", "volumeMounts"))
+
+
+def external_clients_reach_unready_pods(chart: Chart) -> None:
+    assert all(it["spec"]["publishNotReadyAddresses"] for it in chart.all("Service") if "external" in it["metadata"]["name"])
+
+
+def pod_settings_are_applied(chart: Chart) -> None:
+    values, account = chart.values, chart.values["serviceAccount"]
+    assert values["podLabels"].items() <= chart.nodes["template"]["metadata"]["labels"].items()
+    assert all(it in chart.broker["env"] for it in values["extraEnv"]) and chart.broker.get("envFrom", []) == values["extraEnvFrom"]
+    for key in ("runAsUser", "runAsGroup", "fsGroup"):
+        assert chart.pod["securityContext"].get(key, "auto") == values["podSecurityContext"].get(key, 10001), key
+    assert chart.pod["automountServiceAccountToken"] == account["automountToken"]
+    if account["create"]:
+        assert chart.one("ServiceAccount", chart.pod["serviceAccountName"])["metadata"]["annotations"] == account["annotations"]
+    else:
+        assert chart.pod.get("serviceAccountName", "") == account["name"] and not chart.all("ServiceAccount")
+
+
+def each_pod_is_scraped_once(chart: Chart) -> None:
+    assert len(chart.all("ServiceMonitor")) == chart.values["serviceMonitor"]["enabled"]
+    for monitor in chart.all("ServiceMonitor"):
+        selector, (endpoint,) = monitor["spec"]["selector"]["matchLabels"], monitor["spec"]["endpoints"]
+        selected = [it for it in chart.all("Service") if selector.items() <= it["metadata"]["labels"].items()]
+        assert [port["port"] for it in selected for port in it["spec"]["ports"] if port["name"] == endpoint["port"]] == [7422]
+
+
+def the_helm_test_connects_as_a_client_would(chart: Chart) -> None:
+    pod = chart.one("Pod", "highwater-test")
+    assert pod["metadata"]["annotations"]["helm.sh/hook"] == "test"
+    assert ("https://" in pod["spec"]["containers"][0]["args"][0]) == bool(chart.values["tls"]["secret"])
+
+
 RULES = [
     objects_fit_their_schemas,
     seeds_are_the_founders_however_many_nodes_there_are,
@@ -256,7 +324,91 @@ RULES = [
     the_console_accepts_the_names_of_its_services,
     the_schema_registry_is_published_if_enabled,
     the_notes_name_what_a_certificate_must_cover,
+    the_config_check_sees_what_each_pod_would,
+    external_clients_reach_unready_pods,
+    pod_settings_are_applied,
+    each_pod_is_scraped_once,
+    the_helm_test_connects_as_a_client_would,
 ]
+
+
+def check_versions(source: helm.Chart, folder: Path) -> None:
+    manifest = (folder.parents[2] / "Cargo.toml").read_text()
+    (version,) = re.findall(r'^version = "(.+)"', manifest, re.MULTILINE)
+    metadata = yaml.safe_load((folder / "Chart.yaml").read_text())
+    assert metadata["version"] == metadata["appVersion"] == version, f"Chart.yaml must have the workspace's version, {version}"
+    assert Chart(source, {}).broker["image"] == f"highwater:{version}"
+    manual = (folder.parents[2] / "docs/kubernetes.md").read_text()
+    assert set(re.findall(r"/highwater:(\S+)", manual)) == {version}, "the manual must build the image that the chart uses"
+
+
+def render_error(source: helm.Chart, values: dict[str, Any]) -> str:
+    """Why the values do not render; empty if they do."""
+    try:
+        Chart(source, values)
+    except helm.HelmError as error:
+        return str(error)
+    return ""
+
+
+def check_nested_config(source: helm.Chart) -> None:
+    dotted = {"topics.auto_create": False, "auth.oidc.audience": "a", "web.hosts": "a,b"}
+    nested = {"topics": {"auto_create": False}, "auth": {"oidc.audience": "a"}, "web": {"hosts": ["a", "b"]}}
+    assert Chart(source, {"config": nested}).objects == Chart(source, {"config": dotted}).objects
+    assert "topics.auto_create twice" in render_error(source, {"config": nested | {"topics.auto_create": True}})
+
+
+def check_reused_values(source: helm.Chart, folder: Path, work: Path) -> None:
+    """`--reuse-values` replaces the chart's defaults with those of the older chart, which lack the newer keys."""
+    copy = shutil.copytree(folder, work / "reused")
+    shutil.copy(Path(__file__).with_name("values-6229031.json"), copy / "values.yaml")
+    with helm.Chart.load(copy) as reused:
+        for name, values in VALUES.items():
+            assert Chart(reused, values).objects == Chart(source, values).objects, name
+
+
+def check_upgrades(folder: Path, work: Path) -> None:
+    """Renders upgrades of a running release, with a copy of the chart that reads a value instead of calling `lookup`."""
+    copy = shutil.copytree(folder, work / "upgraded")
+    template = copy / "templates/_checks.tpl"
+    template.write_text(re.sub(r'lookup "apps/v1" "StatefulSet" \S+ \S+', "(.Values.global).running | default dict", template.read_text()))
+    with helm.Chart.load(copy) as source:
+
+        def running(values: dict[str, Any], ready: int = 3) -> dict[str, Any]:
+            status = {"replicas": 3, "updatedReplicas": 3} | ({"readyReplicas": ready} if ready else {})
+            return {"global": {"running": {"spec": Chart(source, values).nodes, "status": status}}}
+
+        def arguments(job: str, values: dict[str, Any]) -> str:
+            return " ".join(Chart(source, values).one("Job", f"highwater-{job}")["spec"]["template"]["spec"]["containers"][0]["args"])
+
+        tls: dict[str, Any] = {"tls": {"secret": "clients"}}
+        assert "https://" not in arguments("upgrade-check", running({}) | tls)
+        assert "https://" in arguments("upgrade-check", running(tls))
+        assert "https://" in arguments("upgrade-check", running(tls) | tls | {"upgradeCheck": {"plaintext": True}})
+
+        old_image = {"image": {"tag": "0.1.0"}}
+        assert arguments("config-check", running({}) | old_image) == "config check --cluster"
+        assert arguments("config-check", running(old_image) | old_image) == "config check"
+
+        repair = Chart(source, running({}, ready=0))
+        assert [it["metadata"]["name"] for it in repair.all("Job")] == ["highwater-config-check"] and "delete pod" in repair.notes
+        assert len(Chart(source, running({}, ready=1)).all("Job")) == 2
+
+        for before, old in enumerate(TLS_STEPS.values()):
+            for after, new in enumerate(TLS_STEPS.values()):
+                assert ("one step at a time" in render_error(source, running(old) | new)) == (abs(before - after) > 1), (old, new)
+        assert not render_error(source, running(TLS_STEPS["require"], ready=2)), "a stuck update can be undone"
+
+
+def write_environments(source: helm.Chart, first_port: int, work: Path) -> None:
+    """Writes the variables of four pods for each set of values that scripts/chart runs, as VALUES-NODE.env."""
+    for label, values in (TLS_STEPS | {"misspelt": {"config": {"topics": {"auto_creat": True}}}}).items():
+        for pod in range(4):
+            lines = []
+            for name, value in Chart(source, values).environment(f"highwater-{pod}").items():
+                local = value.replace("/var/lib/highwater", f"{work}/node{pod + 1}").replace("/etc/highwater", str(work))
+                lines.append(f"{name}={shlex.quote(on_this_machine(local, pod, first_port))}\n")
+            (work / f"{label}-{pod + 1}.env").write_text("".join(lines))
 
 
 def on_this_machine(value, pod, first_port):
@@ -271,7 +423,9 @@ def main(folder, first_port, work):
     report = helm.lint(folder, strict=True)
     assert not report["errors"], report
     with helm.Chart.load(folder) as source:
-        for name, values in VALUES.items():
+        laptop = yaml.safe_load(Path(folder, "values-laptop.yaml").read_text())
+        for name, values in (VALUES | {"laptop": laptop}).items():
+            source.validate_schema(values)
             chart = Chart(source, values)
             for rule in RULES:
                 try:
@@ -285,11 +439,13 @@ def main(folder, first_port, work):
             except helm.HelmError:
                 continue
             sys.exit(f"{name} must be refused")
-        for pod in range(4):
-            variables = Chart(source, {}).environment(f"highwater-{pod}").items()
-            lines = [f"{name}={shlex.quote(on_this_machine(value, pod, int(first_port)))}\n" for name, value in variables]
-            Path(work, f"pod{pod + 1}.env").write_text("".join(lines))
-        (check,) = Chart(source, {"upgradeCheck": {"timeout": "10s"}}).all("Job")[0]["spec"]["template"]["spec"]["containers"]
+        check_versions(source, Path(folder))
+        check_nested_config(source)
+        check_reused_values(source, Path(folder), Path(work))
+        check_upgrades(Path(folder), Path(work))
+        write_environments(source, int(first_port), Path(work))
+        job = Chart(source, {"upgradeCheck": {"timeout": "10s"}}).one("Job", "highwater-upgrade-check")
+        (check,) = job["spec"]["template"]["spec"]["containers"]
         arguments = [it.replace("highwater.events.svc:7420", f"127.0.0.1:{first_port}") for it in check["command"] + check["args"]]
         Path(work, "upgrade-check").write_text("".join(f"{it}\n" for it in arguments))
 

@@ -15,20 +15,20 @@ image:
   pullSecrets: []
 
 storage:
-  # Kubernetes rejects an upgrade that changes this; see "Grow the volumes" in docs/operations.md.
+  # Kubernetes rejects an upgrade that changes this; see "Grow the volumes" in docs/kubernetes.md.
   size: 100Gi
   # Empty: the default storage class. Choose one with fast fsync, since every write waits for it.
   className: ""
 
-# Any broker configuration key, for example `topics.auto_create: true`. It overrides a key that the
-# chart sets, as `listen.client: "[::]:7420"` does for IPv6; keep the port.
+# Any broker configuration key, dotted (`topics.auto_create: true`) or nested. It overrides a key
+# that the chart sets, as `listen.client: "[::]:7420"` does for IPv6; keep the port.
 config: {}
 
 # The rack or zone of all pods. Empty: the zone of each pod's host, which Kubernetes 1.35 and later
 # adds to the pod.
 rack: ""
 
-# Schedules each pod on a different host. Turn it off on a single-host Kubernetes cluster.
+# Schedules each pod on a different host. For a single host, see values-laptop.yaml.
 separateHosts: true
 
 # The Kafka listener, on port 9092.
@@ -61,6 +61,8 @@ tls:
 # removed node is never reused, so a pod that is added again needs a certificate with a new ID.
 internalTls:
   secret: ""
+  # A running release needs three upgrades to turn this on: with accept, prefer and require.
+  mode: require
 
 # Access from outside Kubernetes: one Service and one advertised address per pod. {pod} is replaced
 # with the pod's name.
@@ -72,7 +74,8 @@ external:
   advertise: ""            # "{pod}.events.example.org:9420"
   kafkaAdvertise: ""       # "{pod}.events.example.org:9092"; empty: no external Kafka access
 
-# Before `helm upgrade` changes anything, a job waits for `broker-cli cluster health --wait`.
+# Before `helm upgrade` changes anything, one job checks the new configuration with the new image,
+# and another waits for `broker-cli cluster health --wait`. `helm test` uses the same credentials.
 upgradeCheck:
   enabled: true
   # Keep it below helm's own --timeout, which is 5m by default.
@@ -81,7 +84,8 @@ upgradeCheck:
   apiKeySecret: ""
   # A Secret with ca.crt, and with tls.crt and tls.key if client certificates are required. Empty: tls.secret.
   tlsSecret: ""
-  # Set this only for the upgrade that turns TLS on, because the job connects to the old pods.
+  # Only for tools that use `helm template`, such as Argo CD: set it for the upgrade that turns TLS
+  # on. `helm upgrade` reads the TLS settings from the running release instead.
   plaintext: false
 
 # Extra volumes and their mounts in the broker container, for files that `config` refers to, such as
@@ -89,9 +93,35 @@ upgradeCheck:
 extraVolumes: []
 extraVolumeMounts: []
 
+# Entries for the broker container's `env` and `envFrom`, for example to read variables from a
+# Secret. `extraEnv` overrides `config`, which overrides `extraEnvFrom`.
+extraEnv: []
+extraEnvFrom: []
+
+serviceAccount:
+  create: false
+  # Empty: NAME with `create`, and otherwise the namespace's default account.
+  name: ""
+  # For a created account, such as that of a cloud provider's workload identity.
+  annotations: {}
+  automountToken: false
+
+# Overrides fields of the pods' security context. runAsUser, runAsGroup and fsGroup default to 10001;
+# `auto` leaves one to the platform, as OpenShift requires.
+podSecurityContext: {}
+
+# A ServiceMonitor for the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  # The labels that your Prometheus selects monitors by.
+  labels: {}
+  # Empty: the default of your Prometheus.
+  interval: ""
+
 resources:
   requests: {cpu: "1", memory: 2Gi}
 
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

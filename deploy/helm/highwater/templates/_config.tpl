@@ -68,4 +68,36 @@ internal_tls.cert_file: /etc/highwater/internal-tls/$(POD_NAME).crt
 internal_tls.key_file: /etc/highwater/internal-tls/$(POD_NAME).key
 internal_tls.ca_file: /etc/highwater/internal-tls/ca.crt
 {{- end }}
+{{- /* The default is left out, because images before 0.4.0 reject the key. */}}
+{{- if ne (.Values.internalTls.mode | default "require") "require" }}
+internal_tls.mode: {{ .Values.internalTls.mode }}
+{{- end }}
+{{- end }}
+
+{{/* The whole configuration, as a JSON object of dotted keys and text values. */}}
+{{- define "highwater.mergedConfig" -}}
+{{- $config := dict }}
+{{- $overrides := dict }}
+{{- include "highwater.flatten" (dict "into" $config "prefix" "" "values" (include "highwater.config" . | fromYaml)) }}
+{{- include "highwater.flatten" (dict "into" $overrides "prefix" "" "values" .Values.config) }}
+{{- range $key, $value := $overrides }}{{ $_ := set $config $key $value }}{{ end }}
+{{- toJson $config }}
+{{- end }}
+
+{{/* Adds the nested `values` to the map `into`, under dotted keys that start with `prefix`. */}}
+{{- define "highwater.flatten" -}}
+{{- range $name, $value := .values }}
+{{- $key := print $.prefix $name }}
+{{- if kindIs "map" $value }}
+{{- include "highwater.flatten" (dict "into" $.into "prefix" (print $key ".") "values" $value) }}
+{{- else if not (kindIs "invalid" $value) }}
+{{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}
+{{- /* Large numbers must not become 2.592e+09. */}}
+{{- $text := kindIs "string" $value | ternary $value (toJson $value) }}
+{{- if and (hasKey $.into $key) (ne (get $.into $key) $text) }}
+{{- fail (printf "config sets %s twice, as a dotted and as a nested key: keep one" $key) }}
+{{- end }}
+{{- $_ := set $.into $key $text }}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -2,9 +2,6 @@
 {{- $kafka := .Values.kafka.enabled }}
 {{- $web := include "highwater.webEnabled" . }}
 {{- $outside := .Values.external.enabled }}
-{{- /* Merged by key, because Helm 4 rejects a variable that is named twice. */}}
-{{- $config := include "highwater.config" . | fromYaml }}
-{{- range $key, $value := .Values.config }}{{ $_ := set $config $key $value }}{{ end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -23,23 +20,17 @@ spec:
     matchLabels: {{- include "highwater.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "highwater.labels" . | nindent 8 }}
+      labels: {{- mergeOverwrite (include "highwater.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
       # Allows time to transfer leadership and finish pending appends.
       terminationGracePeriodSeconds: 45
-      automountServiceAccountToken: false
-      # Service link variables would start with HIGHWATER_, like the broker's settings.
-      enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      {{- with include "highwater.serviceAccount" . }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
+      {{- include "highwater.podSettings" . | nindent 6 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -54,27 +45,16 @@ spec:
               labelSelector:
                 matchLabels: {{- include "highwater.selector" . | nindent 18 }}
       {{- end }}
-      {{- include "highwater.scheduling" . | nindent 6 }}
       containers:
         - name: broker
-          image: {{ include "highwater.image" . | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          {{- include "highwater.containerSettings" . | nindent 10 }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            {{- if not (hasKey $config "node.rack") }}
-            - name: HIGHWATER__NODE__RACK
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            {{- end }}
-            {{- range $key, $value := $config }}
-            - name: HIGHWATER__{{ $key | replace "." "__" | upper }}
-              {{- /* Large numbers must not become 2.592e+09. */}}
-              value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
-            {{- end }}
+            {{- include "highwater.env" . | nindent 12 }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - {name: clients, containerPort: 7420}
             - {name: nodes, containerPort: 7421}
@@ -111,28 +91,9 @@ spec:
           {{- with .Values.resources }}
           resources: {{- toYaml . | nindent 12 }}
           {{- end }}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/highwater}
-            {{- if .Values.tls.secret }}
-            - {name: tls, mountPath: /etc/highwater/tls, readOnly: true}
-            {{- end }}
-            {{- if .Values.internalTls.secret }}
-            - {name: internal-tls, mountPath: /etc/highwater/internal-tls, readOnly: true}
-            {{- end }}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-      {{- if or .Values.tls.secret .Values.internalTls.secret .Values.extraVolumes }}
-      volumes:
-        {{- with .Values.tls.secret }}
-        - {name: tls, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
-        {{- end }}
-        {{- with .Values.internalTls.secret }}
-        - {name: internal-tls, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
-        {{- end }}
-        {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+          volumeMounts: {{- include "highwater.volumeMounts" . | nindent 12 }}
+      {{- with include "highwater.volumes" . }}
+      volumes: {{- trim . | nindent 8 }}
       {{- end }}
   volumeClaimTemplates:
     - metadata:

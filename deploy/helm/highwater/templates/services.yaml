@@ -54,6 +54,8 @@ metadata:
   {{- end }}
 spec:
   type: {{ $.Values.external.type }}
+  # A node can lead some partitions while it is still catching up on others.
+  publishNotReadyAddresses: true
   selector:
     {{- include "highwater.selector" $ | nindent 4 }}
     statefulset.kubernetes.io/pod-name: {{ include "highwater.name" $ }}-{{ . }}

@@ -1,0 +1,49 @@
+{{- if include "highwater.checksEnabled" . }}
+{{- include "highwater.checkTlsStep" . }}
+{{- $name := include "highwater.name" . }}
+{{- $running := include "highwater.running" . | fromJson }}
+{{- $changesImage := and $running.image (ne $running.image (include "highwater.image" .)) }}
+# Checks each pod's new settings and files with the new image, and against the running nodes. Unlike
+# the health check it passes while nodes are down, so that it does not block a repairing rollback.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-config-check
+  labels: {{- include "highwater.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    # Before the health check, which may wait for minutes.
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {{- include "highwater.checkLabels" . | nindent 8 }}
+    spec:
+      {{- include "highwater.checkPodSettings" . | nindent 6 }}
+      containers:
+        {{- range until (int .Values.replicas) }}
+        - name: pod-{{ . }}
+          {{- include "highwater.containerSettings" $ | nindent 10 }}
+          command: [broker]
+          {{- /*
+          An image before 0.4.0 cannot compare feature levels. It ignores the variable, so a release
+          can stay on it, and rejects the flag, so an upgrade cannot switch to it.
+          */}}
+          args: [config, check{{ if $changesImage }}, --cluster{{ end }}]
+          env:
+            - {name: HIGHWATER_CHECK_CLUSTER, value: "true"}
+            - {name: POD_NAME, value: {{ $name }}-{{ . }}}
+            {{- include "highwater.env" $ | nindent 12 }}
+          {{- with $.Values.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          resources: {requests: {cpu: 10m, memory: 16Mi}}
+          volumeMounts: {{- include "highwater.volumeMounts" $ | nindent 12 }}
+        {{- end }}
+      volumes:
+        - {name: data, emptyDir: {}}
+        {{- with include "highwater.volumes" . }}{{ trim . | nindent 8 }}{{ end }}
+{{- end }}

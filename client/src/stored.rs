@@ -8,6 +8,7 @@ use highwater_proto::batch::{
     BatchBuilder, BatchHeader, BatchLimits, BatchView, Compression, HEADER_BYTES,
     without_transaction,
 };
+use highwater_proto::isolation::Isolation;
 use highwater_proto::v1;
 use tonic::Code;
 
@@ -100,6 +101,19 @@ impl StoredBatch {
         self.0.header().leader_epoch
     }
 
+    /// Returns a copy whose leader epoch is -1. The error is a human-readable message.
+    pub fn without_leader_epoch(&self) -> Result<Self, String> {
+        // The epoch follows the length, and the checksum does not cover it.
+        let (epoch, mut bytes) = ((-1_i32).to_be_bytes(), self.bytes().to_vec());
+        bytes[LENGTH_ENDS_AT..][..epoch.len()].copy_from_slice(&epoch);
+        Self::parse(bytes.into())
+    }
+
+    /// Returns the producer's ID if the batch was written in a transaction.
+    pub fn transactional_producer(&self) -> Option<i64> {
+        self.0.header().is_transactional().then_some(self.0.header().producer_id)
+    }
+
     /// Returns the CRC-32C, which covers everything except the base offset, length and leader
     /// epoch.
     pub fn crc(&self) -> u32 {
@@ -174,6 +188,27 @@ impl Admin {
         from: Start,
         bytes_max: u32,
     ) -> Result<FetchedBatches, AdminError> {
+        self.fetch_batches_with_isolation(
+            topic,
+            topic_id,
+            partition,
+            from,
+            bytes_max,
+            Isolation::Committed,
+        )
+        .await
+    }
+
+    /// Like [`Admin::fetch_batches_by_id`], and can also read open and aborted transactions.
+    pub async fn fetch_batches_with_isolation(
+        &self,
+        topic: &str,
+        topic_id: &str,
+        partition: u32,
+        from: Start,
+        bytes_max: u32,
+        isolation: Isolation,
+    ) -> Result<FetchedBatches, AdminError> {
         let request = v1::FetchRequest {
             topic: topic.to_owned(),
             topic_id: topic_id.to_owned(),
@@ -184,8 +219,8 @@ impl Admin {
             ..v1::FetchRequest::default()
         };
         let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                consumer_service(channel).fetch(request).await
+            .call(RetryMode::Always, request, async move |channel, request| {
+                consumer_service(channel.with_isolation(isolation)).fetch(request).await
             })
             .await?;
         let batches: Result<_, String> =

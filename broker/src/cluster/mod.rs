@@ -82,7 +82,7 @@ pub use options::{NodeConfig, NodeDeps, StartError};
 pub(crate) use queue_settings::{
     OnFailure, QUEUE_DELAYS, QueueOrder, QueueRetention, QueueSettings,
 };
-pub(crate) use queues::{QUEUES_LEVEL, QueueId, QueueStart, QueueView};
+pub(crate) use queues::{QUEUES_LEVEL, QUEUES_MAX, QueueId, QueueStart, QueueView};
 pub(crate) use registry::check_service_name;
 #[expect(deprecated, reason = "names of the first release are still names")]
 pub use registry::{Lease, Registry, Service, ServiceInstances};

@@ -18,7 +18,7 @@ pub(crate) type QueueId = u64;
 /// The feature level from which queues exist.
 pub(crate) const QUEUES_LEVEL: u32 = 6;
 
-const QUEUES_MAX: usize = if cfg!(test) { 150 } else { 10_000 };
+pub(crate) const QUEUES_MAX: usize = if cfg!(test) { 150 } else { 10_000 };
 const QUEUES_PER_TOPIC_MAX: usize = 100;
 /// Leaves room for the suffix of the dead-letter topic.
 const NAME_BYTES_MAX: usize = 237;

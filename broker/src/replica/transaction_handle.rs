@@ -1,8 +1,11 @@
 //! The methods of a partition's handle that end transactions and report their state.
 
+use std::ops::Range;
+
+use highwater_storage::StorageError;
 use tokio::sync::oneshot;
 
-use super::core::{ProposalBody, UnstableTransaction};
+use super::core::{ProposalBody, ReplicaView, UnstableTransaction};
 use super::handle::{AppendTicket, PartitionHandle};
 use super::input::{Input, MaySync, Queue};
 use super::marker::{Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch};
@@ -64,6 +67,31 @@ impl PartitionHandle {
         let transactions = self.shared.transactions.lock();
         let open = transactions.iter().map(|unstable| unstable.open);
         open.take_while(|open| open.first_offset < high_watermark).collect()
+    }
+
+    /// Returns the producer and offsets of each transaction that overlaps `offsets`, and is aborted
+    /// as of `view`. It may read from the disk.
+    pub(crate) fn aborted_transactions(
+        &self,
+        offsets: Range<u64>,
+        view: &ReplicaView,
+    ) -> Result<Vec<(i64, Range<u64>)>, StorageError> {
+        if !view.aborted.overlaps(&offsets) {
+            return Ok(Vec::new());
+        }
+        let index = &self.shared.reader.aborted;
+        let aborted = index.overlapping(offsets, view.aborted, view.committed_index)?;
+        Ok(aborted.iter().map(|it| (it.producer_id, it.first_offset..it.marker_offset)).collect())
+    }
+
+    /// Like [`Self::open_transactions`], once they are at least as recent as `view`.
+    pub(crate) async fn open_transactions_since(&self, view: &ReplicaView) -> Vec<OpenTransaction> {
+        let mut published = self.shared.view.subscribe();
+        let is_recent =
+            |it: &ReplicaView| it.high_watermark >= view.high_watermark || !it.is_leader;
+        // This handle keeps the sender alive, so the wait cannot fail.
+        drop(published.wait_for(is_recent).await);
+        self.open_transactions()
     }
 
     /// Returns the first offset of the oldest open transaction, or else the high watermark. It is

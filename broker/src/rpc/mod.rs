@@ -7,6 +7,7 @@ mod access;
 mod acls;
 mod any_message;
 mod ask;
+mod backup;
 mod calls;
 mod clusters;
 mod consume;
@@ -208,6 +209,7 @@ impl Servers {
         produce::register_methods(&mut calls, &context);
         consume::register_methods(&mut calls, &context);
         topics::register_methods(&mut calls, &context);
+        backup::register_methods(&mut calls, &context);
         groups::register_methods(&mut calls, &context);
         clusters::register_methods(&mut calls, &context);
         access::register_methods(&mut calls, &context);

@@ -40,7 +40,7 @@ use crate::metrics::Metrics;
 use crate::relay::RelaySender;
 
 /// The internal topic that stores schedules.
-const SCHEDULES_TOPIC: &str = "__scheduled";
+pub(crate) const SCHEDULES_TOPIC: &str = "__scheduled";
 /// The feature level from which every node keeps relays in its producer tables.
 const SCHEDULES_LEVEL: u32 = 6;
 

@@ -48,7 +48,7 @@ use crate::error::{BrokerError, check_feature_level};
 use crate::metrics::Metrics;
 
 /// The internal topic that stores the registry.
-const SCHEMAS_TOPIC: &str = "__schemas";
+pub(crate) const SCHEMAS_TOPIC: &str = "__schemas";
 /// The feature level from which every node can lead that topic's coordinator.
 const SCHEMAS_LEVEL: u32 = 6;
 /// The number of schemas that a node parses at a time, which bounds the memory for parsing.

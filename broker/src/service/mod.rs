@@ -16,6 +16,7 @@ mod authenticate;
 mod authorize;
 mod authorize_admin;
 mod backlog;
+mod backup;
 mod cluster_admin;
 mod conditions;
 mod configs;

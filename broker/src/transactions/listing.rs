@@ -128,7 +128,7 @@ impl Transactions {
     }
 
     /// Returns the number of coordinators, which is 0 until the first transaction.
-    fn partition_count(&self) -> Result<u32, BrokerError> {
+    pub(super) fn partition_count(&self) -> Result<u32, BrokerError> {
         let view = self.deps.node.shared_member_view()?;
         let partitions = view.topics.get(TRANSACTIONS_TOPIC).map_or(0, |it| it.partitions.len());
         Ok(u32::try_from(partitions).unwrap_or(u32::MAX))

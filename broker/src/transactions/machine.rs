@@ -12,6 +12,7 @@
 
 mod identity;
 mod messages;
+mod pauses;
 mod queries;
 mod records;
 #[cfg(test)]
@@ -25,6 +26,7 @@ use self::identity::Identity;
 pub(crate) use self::messages::{
     Call, Ending, Enlist, MarkerOrder, Output, Protocol, Request, Response,
 };
+pub(crate) use self::pauses::PAUSE_MAX;
 pub(crate) use self::queries::{Snapshot, UNFINISHED_STATES};
 use self::transitions::Step;
 pub(crate) use self::transitions::unknown_name;
@@ -73,7 +75,7 @@ struct Unfinished<T> {
     is_abort_only: bool,
     /// The producer and outcome of the markers. Once set, they never change.
     decision: Option<(ProducerEpoch, Outcome)>,
-    /// Requests that wait for the markers, oldest first.
+    /// Requests that wait for the markers or the end of a pause, oldest first.
     waiting: Vec<Waiting<T>>,
 }
 
@@ -100,6 +102,9 @@ pub(crate) struct Machine<T> {
     /// When waiting requests give up. An entry may outlive its request.
     wait_deadlines: BTreeSet<(Millis, Box<str>)>,
     next_expiry: Millis,
+    /// When each pause of commits expires, by its ID.
+    pauses: BTreeMap<u64, Millis>,
+    commits: u64,
     /// The IDs whose record must be written. Several changes of one ID share a record.
     changed: BTreeSet<Box<str>>,
     output: Output<T>,
@@ -116,6 +121,8 @@ impl<T> Machine<T> {
             timeouts: BTreeSet::new(),
             wait_deadlines: BTreeSet::new(),
             next_expiry: 0,
+            pauses: BTreeMap::new(),
+            commits: 0,
             changed: BTreeSet::new(),
             output: Output::default(),
         }
@@ -146,7 +153,7 @@ impl<T> Machine<T> {
     fn attempt(&mut self, now: Now, request: Waiting<T>) {
         let response = match self.apply(now, &request.call) {
             Ok(Step::Respond(response)) => Ok(response),
-            Ok(Step::WaitForMarkers) => return self.wait(request),
+            Ok(Step::WaitForMarkers | Step::WaitForResume) => return self.wait(request),
             Err(error) => Err(error),
         };
         self.output.responses.push((request.token, response));
@@ -188,6 +195,7 @@ impl<T> Machine<T> {
 
     /// Aborts transactions that have timed out, ends waits, and expires idle IDs.
     pub(crate) fn tick(&mut self, now: Now) {
+        self.expire_pauses(now);
         while let Some(name) = pop_due(&mut self.timeouts, now) {
             self.time_out(now, &name);
         }
@@ -223,7 +231,8 @@ impl<T> Machine<T> {
     /// Returns the monotonic time at which [`Self::tick`] has work to do.
     pub(crate) fn next_deadline(&self) -> Duration {
         let deadlines = self.timeouts.first().into_iter().chain(self.wait_deadlines.first());
-        let next = deadlines.map(|(at, _)| *at).fold(self.next_expiry, Millis::min);
+        let deadlines = deadlines.map(|(at, _)| at).chain(self.pauses.values());
+        let next = deadlines.copied().fold(self.next_expiry, Millis::min);
         Duration::from_millis(u64::try_from(next).unwrap_or(0))
     }
 

@@ -10,6 +10,7 @@ mod listing;
 pub(crate) mod machine;
 mod markers;
 mod orphans;
+mod pauses;
 mod routing;
 mod shard;
 #[cfg(test)]

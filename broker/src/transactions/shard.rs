@@ -25,13 +25,23 @@ pub(super) type Query = Box<dyn FnOnce(&Coordinator, Now, &mut Output<Shard>) + 
 pub(super) enum Command {
     Call(Call, ResponseSender<Response>),
     Query(Query),
-    MarkersWritten { name: String, transaction_number: u64 },
+    /// Starts the pause with this ID. Responds with the commit version, or with `None` while commit
+    /// markers are in flight.
+    PauseCommits(u64, ResponseSender<Option<u64>>),
+    /// Ends the pause with this ID, and responds with the commit version before that.
+    ResumeCommits(u64, ResponseSender<u64>),
+    MarkersWritten {
+        name: String,
+        transaction_number: u64,
+    },
 }
 
 pub(super) struct Shard {
     deps: Arc<Dependencies>,
     machine: Coordinator,
     queue: WeakQueue<Command>,
+    /// The log end offset when this coordinator started.
+    start_offset: u64,
     now: Now,
     output: Output<Self>,
 }
@@ -45,6 +55,7 @@ impl Shard {
         Self {
             machine: Machine::new(limits, startup.leader_epoch, recovery_epoch),
             queue: startup.queue,
+            start_offset: 0,
             now: Now { monotonic: deps.clock.monotonic(), wall_ms },
             output: Output::default(),
             deps,
@@ -62,6 +73,12 @@ impl Shard {
             let (name, transaction_number) = (order.name, order.marker.transaction_number);
             queue.send(Command::MarkersWritten { name, transaction_number }).await;
         });
+    }
+
+    /// Returns a number that grows with every commit. Each commit writes a record, so a later
+    /// coordinator never starts below it.
+    fn commit_version(&self) -> u64 {
+        self.start_offset + self.machine.commits()
     }
 
     fn report(&self, name: &str, ending: Ending) {
@@ -100,7 +117,8 @@ impl StateMachine for Shard {
         0
     }
 
-    fn start(&mut self, _now: Now, _log_end: u64) {
+    fn start(&mut self, _now: Now, log_end: u64) {
+        self.start_offset = log_end;
         self.machine.start();
     }
 
@@ -112,6 +130,16 @@ impl StateMachine for Shard {
         match command {
             Command::Call(call, reply_to) => self.machine.handle(self.now, reply_to, call),
             Command::Query(query) => query(&self.machine, self.now, &mut self.output),
+            Command::PauseCommits(id, reply_to) => {
+                let paused = self.machine.pause_commits(self.now, id);
+                let version = (!self.machine.is_committing()).then(|| self.commit_version());
+                self.output.respond(reply_to, paused.map(|()| version));
+            }
+            Command::ResumeCommits(id, reply_to) => {
+                let version = self.commit_version();
+                self.machine.resume_commits(self.now, id);
+                self.output.respond(reply_to, Ok(version));
+            }
             Command::MarkersWritten { name, transaction_number } => {
                 self.machine.markers_written(self.now, &name, transaction_number);
             }

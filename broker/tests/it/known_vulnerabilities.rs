@@ -39,6 +39,7 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
         "consume topic *",
         &[
             "BacklogService/Measure",
+            "BackupService/GetPartitionCut",
             "ConsumerService/Fetch",
             "EpochService/FindEpoch",
             "TopicService/Get",
@@ -94,6 +95,7 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
         &[
             "AclService/CheckAcls",
             "AclService/ListAcls",
+            "BackupService/CheckCapacity",
             "ClusterService/CheckHealth",
             "ClusterService/GetHealth",
             "RegistryService/List",

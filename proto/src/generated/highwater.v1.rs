@@ -16632,6 +16632,672 @@ pub mod audit_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Pauses one coordinator.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseCommitsRequest {
+    /// A random number that distinguishes concurrent pauses.
+    #[prost(uint64, tag = "1")]
+    pub pause_id: u64,
+    /// The coordinator's partition of `__transactions`. 0 is valid even if there is no coordinator.
+    #[prost(uint32, tag = "2")]
+    pub coordinator: u32,
+}
+/// The state of a paused coordinator.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseCommitsResponse {
+    /// The number of coordinators, which is 0 until the cluster's first transaction.
+    #[prost(uint32, tag = "1")]
+    pub coordinators: u32,
+    /// Changes whenever the coordinator commits a transaction, and may change when it moves.
+    #[prost(uint64, tag = "2")]
+    pub commit_version: u64,
+}
+/// Resumes one coordinator.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeCommitsRequest {
+    /// As in PauseCommitsRequest.
+    #[prost(uint64, tag = "1")]
+    pub pause_id: u64,
+    /// As in PauseCommitsRequest.
+    #[prost(uint32, tag = "2")]
+    pub coordinator: u32,
+}
+/// The state of a coordinator just before it resumed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeCommitsResponse {
+    /// As in PauseCommitsResponse.
+    #[prost(uint32, tag = "1")]
+    pub coordinators: u32,
+    /// As in PauseCommitsResponse.
+    #[prost(uint64, tag = "2")]
+    pub commit_version: u64,
+}
+/// Requests the cut of one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPartitionCutRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's id if the client knows it.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+}
+/// The committed records of a partition, including those that follow an open transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetPartitionCutResponse {
+    /// First retained offset.
+    #[prost(int64, tag = "1")]
+    pub log_start_offset: i64,
+    /// The offset at which committed reads stop.
+    #[prost(int64, tag = "2")]
+    pub stable_offset: i64,
+    /// The offset at which uncommitted reads stop.
+    #[prost(int64, tag = "3")]
+    pub high_watermark: i64,
+    /// The open and aborted transactions between those two offsets; at most 100,000.
+    #[prost(message, repeated, tag = "4")]
+    pub uncommitted: ::prost::alloc::vec::Vec<UncommittedRange>,
+    /// The epoch of the leader.
+    #[prost(uint64, tag = "5")]
+    pub leader_epoch: u64,
+}
+/// One producer's transactional batches at the offsets start \<= offset \< end.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UncommittedRange {
+    /// The producer's ID.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// First offset in the range.
+    #[prost(int64, tag = "2")]
+    pub start: i64,
+    /// First offset after the range.
+    #[prost(int64, tag = "3")]
+    pub end: i64,
+}
+/// What a restore adds to a cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckCapacityRequest {
+    /// The number of new topics.
+    #[prost(uint64, tag = "1")]
+    pub topics: u64,
+    /// The number of their partitions.
+    #[prost(uint64, tag = "2")]
+    pub partitions: u64,
+    /// The number of new queues.
+    #[prost(uint64, tag = "3")]
+    pub queues: u64,
+    /// The consumer groups that get offsets, whether or not they exist.
+    #[prost(string, repeated, tag = "4")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether schedules are created.
+    #[prost(bool, tag = "5")]
+    pub has_schedules: bool,
+    /// Whether schemas are registered.
+    #[prost(bool, tag = "6")]
+    pub has_schemas: bool,
+}
+/// The result of a capacity check.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckCapacityResponse {
+    /// For each limit that would be exceeded, a description for people. Empty if the restore fits.
+    #[prost(string, repeated, tag = "1")]
+    pub exceeded_limits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Generated client implementations.
+pub mod backup_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// To save every transaction completely or not at all, pause the commits of all coordinators, read
+    /// the groups' offsets and each partition's cut, and resume. The results are consistent if no
+    /// coordinator's `commit_version` has changed. The records can be read afterwards.
+    #[derive(Debug, Clone)]
+    pub struct BackupServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BackupServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BackupServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BackupServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BackupServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Delays the commits of one transaction coordinator until ResumeCommits, for at most 5 s. Responds
+        /// once its earlier commits have reached all their partitions. Only the coordinator's node accepts
+        /// the request. It needs the admin permission on the cluster.
+        pub async fn pause_commits(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseCommitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseCommitsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupService/PauseCommits",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BackupService", "PauseCommits"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends a pause, unless it has expired. It needs the same node and permission.
+        pub async fn resume_commits(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeCommitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeCommitsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupService/ResumeCommits",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BackupService", "ResumeCommits"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes which records of a partition are committed. Only the partition's leader accepts the
+        /// request. It needs permission to consume the topic.
+        pub async fn get_partition_cut(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPartitionCutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPartitionCutResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupService/GetPartitionCut",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.BackupService", "GetPartitionCut"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks whether a restore fits into the cluster's limits, and reserves nothing. Any node accepts
+        /// the request. It needs permission to see the cluster.
+        pub async fn check_capacity(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckCapacityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckCapacityResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupService/CheckCapacity",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BackupService", "CheckCapacity"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod backup_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BackupServiceServer.
+    #[async_trait]
+    pub trait BackupService: std::marker::Send + std::marker::Sync + 'static {
+        /// Delays the commits of one transaction coordinator until ResumeCommits, for at most 5 s. Responds
+        /// once its earlier commits have reached all their partitions. Only the coordinator's node accepts
+        /// the request. It needs the admin permission on the cluster.
+        async fn pause_commits(
+            &self,
+            request: tonic::Request<super::PauseCommitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseCommitsResponse>,
+            tonic::Status,
+        >;
+        /// Ends a pause, unless it has expired. It needs the same node and permission.
+        async fn resume_commits(
+            &self,
+            request: tonic::Request<super::ResumeCommitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeCommitsResponse>,
+            tonic::Status,
+        >;
+        /// Describes which records of a partition are committed. Only the partition's leader accepts the
+        /// request. It needs permission to consume the topic.
+        async fn get_partition_cut(
+            &self,
+            request: tonic::Request<super::GetPartitionCutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPartitionCutResponse>,
+            tonic::Status,
+        >;
+        /// Checks whether a restore fits into the cluster's limits, and reserves nothing. Any node accepts
+        /// the request. It needs permission to see the cluster.
+        async fn check_capacity(
+            &self,
+            request: tonic::Request<super::CheckCapacityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckCapacityResponse>,
+            tonic::Status,
+        >;
+    }
+    /// To save every transaction completely or not at all, pause the commits of all coordinators, read
+    /// the groups' offsets and each partition's cut, and resume. The results are consistent if no
+    /// coordinator's `commit_version` has changed. The records can be read afterwards.
+    #[derive(Debug)]
+    pub struct BackupServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BackupServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BackupServiceServer<T>
+    where
+        T: BackupService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.BackupService/PauseCommits" => {
+                    #[allow(non_camel_case_types)]
+                    struct PauseCommitsSvc<T: BackupService>(pub Arc<T>);
+                    impl<
+                        T: BackupService,
+                    > tonic::server::UnaryService<super::PauseCommitsRequest>
+                    for PauseCommitsSvc<T> {
+                        type Response = super::PauseCommitsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PauseCommitsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupService>::pause_commits(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PauseCommitsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BackupService/ResumeCommits" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResumeCommitsSvc<T: BackupService>(pub Arc<T>);
+                    impl<
+                        T: BackupService,
+                    > tonic::server::UnaryService<super::ResumeCommitsRequest>
+                    for ResumeCommitsSvc<T> {
+                        type Response = super::ResumeCommitsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResumeCommitsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupService>::resume_commits(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResumeCommitsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BackupService/GetPartitionCut" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetPartitionCutSvc<T: BackupService>(pub Arc<T>);
+                    impl<
+                        T: BackupService,
+                    > tonic::server::UnaryService<super::GetPartitionCutRequest>
+                    for GetPartitionCutSvc<T> {
+                        type Response = super::GetPartitionCutResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetPartitionCutRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupService>::get_partition_cut(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetPartitionCutSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BackupService/CheckCapacity" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckCapacitySvc<T: BackupService>(pub Arc<T>);
+                    impl<
+                        T: BackupService,
+                    > tonic::server::UnaryService<super::CheckCapacityRequest>
+                    for CheckCapacitySvc<T> {
+                        type Response = super::CheckCapacityResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckCapacityRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupService>::check_capacity(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckCapacitySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BackupServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.BackupService";
+    impl<T> tonic::server::NamedService for BackupServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Requests another replication factor.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetReplicationFactorRequest {

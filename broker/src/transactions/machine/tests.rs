@@ -125,6 +125,33 @@ fn bumped(producer: ProducerEpoch, by: i16) -> ProducerEpoch {
 }
 
 #[test]
+fn commit_waits_until_the_last_pause_ends() {
+    let (mut harness, producer) = Harness::ongoing();
+    for id in [1, 2] {
+        harness.machine.pause_commits(harness.now, id).unwrap();
+    }
+    assert_eq!(harness.end(producer, Commit, Protocol::Tv1), None);
+    harness.machine.resume_commits(harness.now, 1);
+    assert_eq!((harness.flush(), harness.machine.commits()), (None, 0));
+    harness.machine.resume_commits(harness.now, 2);
+    assert_eq!((producer_of(harness.flush()), harness.machine.commits()), (Ok(producer), 1));
+    assert!(harness.machine.is_committing());
+    harness.write_markers();
+    assert!(!harness.machine.is_committing());
+}
+
+#[test]
+fn abandoned_pause_expires() {
+    let (mut harness, producer) = Harness::ongoing();
+    harness.machine.pause_commits(harness.now, 1).unwrap();
+    assert_eq!(harness.end(producer, Commit, Protocol::Tv1), None);
+    assert_eq!(harness.advance(4_999), Some(Err(Kind::Concurrent)));
+    assert_eq!(harness.end(producer, Commit, Protocol::Tv1), None);
+    assert_eq!(harness.machine.next_deadline(), PAUSE_MAX);
+    assert_eq!(producer_of(harness.advance(1)), Ok(producer));
+}
+
+#[test]
 fn tv1_keeps_the_epoch_and_recognizes_a_retry_by_its_outcome() {
     let (mut it, producer) = Harness::ongoing();
     assert_eq!(it.enlist(producer, &[3], Enlist::VerifyOnly), Some(Err(Kind::InvalidState)));

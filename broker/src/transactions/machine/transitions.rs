@@ -21,6 +21,8 @@ pub(super) enum Step {
     Respond(Response),
     /// Apply the request again when the transaction completes.
     WaitForMarkers,
+    /// Apply the request again when commits are no longer paused.
+    WaitForResume,
 }
 
 const NEEDS_PRODUCER_ID: Step = Step::Respond(Response::NeedsProducerId);
@@ -178,6 +180,9 @@ impl<T> Machine<T> {
             (Phase::Ongoing, _, Outcome::Commit) if self.unfinished[name].is_abort_only => {
                 return Err(too_many_partitions(name));
             }
+            (Phase::Ongoing, _, Outcome::Commit) if !self.pauses.is_empty() => {
+                return Ok(Step::WaitForResume);
+            }
             // A TV1 retry has the same epoch as the original.
             (Phase::Complete, Protocol::Tv1, _) if identity.last_outcome == Some(outcome) => {
                 return Ok(Step::Respond(Response::Producer(identity.producer)));
@@ -293,6 +298,7 @@ impl<T> Machine<T> {
         assert!(transaction.decision.is_none(), "the outcome of '{name}' is decided twice");
         transaction.decision = Some((producer, outcome));
         self.timeouts.remove(&(self.identities[name].deadline(transaction.started), name.into()));
+        self.commits += u64::from(outcome == Outcome::Commit);
         self.output.endings.push((name.to_owned(), ending));
         self.order_markers(name);
     }

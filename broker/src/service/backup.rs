@@ -1,0 +1,86 @@
+//! What a backup needs for a cut in which transactions are whole (ADR 59).
+
+mod capacity;
+
+use std::ops::Range;
+
+use highwater_proto::v1;
+
+use super::{Service, wire_offset};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+
+/// The most open and aborted transactions in a cut, which keeps a response below 4 MiB.
+const UNCOMMITTED_MAX: usize = 100_000;
+
+impl Service {
+    /// Pauses a coordinator on this node. That delays every user, so it requires `admin cluster`.
+    pub(crate) async fn pause_commits(
+        &self,
+        principal: &Principal,
+        request: v1::PauseCommitsRequest,
+    ) -> Result<v1::PauseCommitsResponse, BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
+        self.transactions.pause_commits(request).await
+    }
+
+    pub(crate) async fn resume_commits(
+        &self,
+        principal: &Principal,
+        request: v1::ResumeCommitsRequest,
+    ) -> Result<v1::ResumeCommitsResponse, BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
+        self.transactions.resume_commits(request).await
+    }
+
+    /// Describes the committed records of a partition that this node leads.
+    pub(crate) async fn partition_cut(
+        &self,
+        principal: &Principal,
+        request: v1::GetPartitionCutRequest,
+    ) -> Result<v1::GetPartitionCutResponse, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
+        let route = || self.node.route(&request.topic, &request.topic_id, request.partition);
+        if !matches!(route(), Ok(_) | Err(BrokerError::NotLeader { .. })) {
+            // Another node may only just have created the partition.
+            self.node.confirm_metadata().await?;
+        }
+        let (_, handle) = route()?;
+        let cut = handle.read_index().await?;
+        let (stable, end) = (cut.stable_offset, cut.high_watermark);
+        let mut uncommitted = Vec::new();
+        if stable < end {
+            // In this order, a transaction that is aborted meanwhile is in at least one list.
+            let open = handle.open_transactions_since(&cut).await;
+            let later = handle.read_index().await?;
+            if later.term != cut.term {
+                return Err(BrokerError::NotLeader { leader: None });
+            }
+            let aborted = move || {
+                handle.aborted_transactions(stable..end, &later).map_err(|error| {
+                    BrokerError::NotReady { why: format!("cannot list aborted records: {error}") }
+                })
+            };
+            uncommitted = self.run_blocking("listing aborted transactions", aborted).await?;
+            let open = open.into_iter().filter(|it| it.first_offset < end);
+            uncommitted.extend(open.map(|it| (it.producer.id, it.first_offset..end)));
+        }
+        if uncommitted.len() > UNCOMMITTED_MAX {
+            let what = "the number of aborted transactions after an open one";
+            return Err(BrokerError::Overloaded { what, limit: UNCOMMITTED_MAX.to_string() });
+        }
+        let to_wire = |(producer_id, Range { start, end })| v1::UncommittedRange {
+            producer_id,
+            start: wire_offset(start),
+            end: wire_offset(end),
+        };
+        Ok(v1::GetPartitionCutResponse {
+            log_start_offset: wire_offset(cut.log_start_offset),
+            stable_offset: wire_offset(stable),
+            high_watermark: wire_offset(end),
+            uncommitted: uncommitted.into_iter().map(to_wire).collect(),
+            leader_epoch: cut.term,
+        })
+    }
+}

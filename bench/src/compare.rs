@@ -175,6 +175,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
         workloads.iter().any(|workload| sides.iter().any(|(side, _)| runs(workload, &**side))),
         "no side supports the selected workloads"
     );
+    ensure!(!args.out.to_string_lossy().contains("://"), "expected a directory, not a URL");
     fs::create_dir_all(&args.out)
         .with_context(|| format!("cannot create {}", args.out.display()))?;
     // Sides may share a process, which must count once.

@@ -57,6 +57,7 @@ pub(crate) fn run(args: &StorageArgs) -> anyhow::Result<()> {
     let lacks_size = args.only.contains(&CaseGroup::Large) && args.large_gib.is_none();
     ensure!(!lacks_size, "--only large needs --large-gib");
     let dir = args.dir.join(format!("bench-storage-{}", std::process::id()));
+    ensure!(!dir.to_string_lossy().contains("://"), "expected a directory, not a URL");
     fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let measured = measure(args, &dir);
     fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;

@@ -11,6 +11,7 @@ mod deletion;
 mod env;
 mod failure;
 mod input;
+mod local_paths;
 mod manifest;
 mod output;
 mod plan;
@@ -24,7 +25,7 @@ mod views;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches};
 
 use crate::args::{Cli, Command};
 use crate::commands::Session;
@@ -32,8 +33,9 @@ use crate::failure::Failure;
 
 fn main() -> ExitCode {
     // On an invalid command line, clap prints its message and exits with 2.
-    let cli = Cli::parse();
-    match run(cli) {
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    match local_paths::check(&matches).and_then(|()| run(cli)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             failure.report();

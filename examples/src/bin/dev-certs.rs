@@ -98,6 +98,7 @@ fn main() -> anyhow::Result<()> {
     if folder.exists() {
         bail!("{} already exists; delete it or choose another directory", folder.display());
     }
+    anyhow::ensure!(!folder.to_string_lossy().contains("://"), "expected a directory, not a URL");
     fs::create_dir_all(&folder)
         .with_context(|| format!("cannot create the directory {}", folder.display()))?;
     let validity = Duration::from_secs(86_400) * days;

@@ -25,7 +25,7 @@ use crate::position::Position;
 
 pub(crate) use access::{Auth, ClientArgs, ClientQuota, Key, Quota, RightArgs, User};
 pub(crate) use acl::Acl;
-pub(crate) use backup::{Backup, Prune, Restore, RunChoice};
+pub(crate) use backup::{Backup, CreateBackup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
 pub(crate) use queue::{ConsumeQueue, MessageArgs, Queue};
 pub(crate) use schedule::{Schedule, ScheduleArgs};

@@ -12,16 +12,7 @@ use crate::output::parse_duration;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
     /// Save topics, queues, schemas and committed offsets as a new run; only new data is written.
-    Create {
-        /// Backup directory.
-        #[arg(value_name = "DIRECTORY")]
-        backup_dir: PathBuf,
-        /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
-        #[arg(long = "topics", value_name = "NAME")]
-        topics: Vec<String>,
-        #[command(flatten)]
-        out: OutputArgs,
-    },
+    Create(CreateBackup),
     /// List the runs in a backup directory.
     List {
         /// Backup directory.
@@ -45,6 +36,21 @@ pub(crate) enum Backup {
     Restore(Restore),
     /// Delete old runs and the files that no other run uses.
     Prune(Prune),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateBackup {
+    /// Backup directory.
+    #[arg(value_name = "DIRECTORY")]
+    pub(crate) backup_dir: PathBuf,
+    /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
+    #[arg(long = "topics", value_name = "NAME")]
+    pub(crate) topics: Vec<String>,
+    /// How long to wait for an open transaction that the run cannot leave out.
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
+    pub(crate) transaction_wait: Duration,
+    #[command(flatten)]
+    pub(crate) out: OutputArgs,
 }
 
 #[derive(Debug, Args)]
@@ -75,6 +81,12 @@ pub(crate) struct Restore {
     /// Do not restore the schema registry.
     #[arg(long)]
     pub(crate) skip_schemas: bool,
+    /// Restore only the schedules, into topics that already exist.
+    #[arg(long, conflicts_with_all = ["config", "skip_groups", "skip_queues", "skip_schemas", "skip_damaged"])]
+    pub(crate) only_schedules: bool,
+    /// With --only-schedules, also publish those whose time has passed, perhaps a second time.
+    #[arg(long, requires = "only_schedules")]
+    pub(crate) include_overdue: bool,
     /// Restore the intact topics even if others are damaged; still exits with 1.
     #[arg(long)]
     pub(crate) skip_damaged: bool,

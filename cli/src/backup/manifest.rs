@@ -33,6 +33,9 @@ pub(crate) struct Run {
     /// Describes the data that the cluster deleted before the run could read it.
     #[serde(default)]
     pub(crate) missing: Vec<String>,
+    /// Whether every transaction is saved completely or not at all. Earlier versions did not check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) whole_transactions: Option<bool>,
     pub(crate) topics: BTreeMap<String, TopicCopy>,
     pub(crate) groups: BTreeMap<String, Vec<SavedOffset>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -151,6 +154,32 @@ pub(super) enum DecodeError {
 }
 
 impl Run {
+    /// Returns what the `broker-cli` that wrote this run could not save.
+    pub(crate) fn omits(&self) -> &'static [&'static str] {
+        if self.cluster_id.is_empty() { &["queues", "schedules", "schemas"] } else { &[] }
+    }
+
+    /// Describes what a restore of this run may lack or repeat, even if its files are intact.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        if !self.missing.is_empty() {
+            problems.push(format!("is incomplete; it lacks {}", self.missing.join("; ")));
+        }
+        if !self.omits().is_empty() {
+            let omits = self.omits().join(", ");
+            problems.push(format!("is from an older broker-cli, which saved none of: {omits}"));
+        }
+        let transactions = match self.whole_transactions {
+            Some(true) => None,
+            Some(false) => Some("may hold parts of the transactions that committed during it"),
+            None => Some(
+                "is from an older broker-cli; if a transaction was open, it may lack the results of consumed records",
+            ),
+        };
+        problems.extend(transactions.map(str::to_owned));
+        problems.iter().map(|problem| format!("run {} {problem}", self.number)).collect()
+    }
+
     pub(crate) fn records(&self) -> u64 {
         self.topics.values().map(TopicCopy::records).fold(0, u64::saturating_add)
     }

@@ -23,9 +23,7 @@ const CONCURRENT_REQUESTS: usize = 32;
 
 pub(crate) async fn run(session: &Session, subcommand: Backup) -> Result<(), Failure> {
     match subcommand {
-        Backup::Create { backup_dir, topics, out } => {
-            create::run(session, &backup_dir, topics, out).await
-        }
+        Backup::Create(arguments) => create::run(session, &arguments).await,
         Backup::List { backup_dir, out } => inspect::list(session, &backup_dir, out),
         Backup::Verify { backup_dir, run, out } => {
             inspect::verify(session, &backup_dir, run, out).await

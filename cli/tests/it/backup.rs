@@ -2,12 +2,15 @@
 
 mod damage;
 mod interrupted;
+mod limits;
 mod model;
 mod permissions;
 mod queues;
 mod restore;
 mod runs;
+mod schedules;
 mod schemas;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -82,6 +85,35 @@ fn topic_names(cluster: &Cluster) -> Vec<String> {
 
 fn admin(cluster: &Cluster) -> Admin {
     cluster.runtime.block_on(Client::connect(&cluster.server)).expect("a client").admin()
+}
+
+#[test]
+fn url_is_not_taken_for_a_path() {
+    let dir = tempfile::tempdir().unwrap();
+    for command in [
+        "backup create",
+        "backup list",
+        "backup verify",
+        "backup restore",
+        "backup prune --keep-last 1",
+        "apply",
+        "topic list --ca-file",
+    ] {
+        let socket = format!("unix:{}/absent.sock", dir.path().display());
+        let mut arguments = vec!["--server", &socket];
+        arguments.extend(command.split(' ').chain(["s3://events/nightly"]));
+        assert_exit(&crate::cli(dir.path(), &arguments), 2, "s3:// URLs are not supported");
+    }
+}
+
+#[test]
+fn format_1_is_reported_to_lack_queues_schedules_and_schemas() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/backup-format-1");
+    let verified = crate::cli(dir.path(), &["backup", "verify", path]);
+    assert_exit(&verified, 0, "none of: queues, schedules, schemas");
+    let listed = crate::stdout(&crate::cli(dir.path(), &["backup", "list", path]));
+    assert!(listed.contains("topics and offsets only"), "{listed}");
 }
 
 #[test]

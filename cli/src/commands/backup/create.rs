@@ -1,10 +1,6 @@
-//! `backup create`: saves committed offsets, schedules and queues, then partition bounds, then
-//! records, then schemas.
-//!
-//! In that order, no saved offset points past the saved records, and the bounds cover everything
-//! that was committed when the command began, up to the first open transaction of each partition.
-//! A schedule that is published meanwhile may be saved in both forms, but never in neither.
+//! `backup create`: takes a cut of the cluster, copies its records, and then saves the schemas.
 
+mod cut;
 mod held_back;
 mod partition;
 mod queues;
@@ -12,29 +8,40 @@ mod schemas;
 mod source;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
-use futures::future::join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_client::{Admin, CommittedOffset, TopicListing, reason};
 use serde::Serialize;
 
+use self::cut::{ByPartition, Cut, GroupOffsets};
 use self::held_back::HeldBack;
 use self::partition::CopyResult;
-use self::source::{Bounds, Source};
+use self::source::Source;
 use super::inspect::RunSummary;
-use super::schedules::{self, SCHEDULES_LEVEL};
-use super::{CONCURRENT_PARTITIONS, CONCURRENT_REQUESTS, Session};
+use super::schedules::SCHEDULES_LEVEL;
+use super::{CONCURRENT_PARTITIONS, Session};
 use super::{check_patterns, enforces_permissions, is_selected, lacks_permission, report, warn};
-use crate::args::OutputArgs;
+use crate::args::CreateBackup;
 use crate::backup::directory::{Access, BackupDir};
 use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
+use crate::backup::staging::Staging;
 use crate::commands::queue::has_queues;
 use crate::env;
 use crate::failure::{Exit, Failure};
 
-/// The number of concurrent requests for partition bounds. If any of them fails, no more are sent.
-const CONCURRENT_BOUNDS_REQUESTS: usize = 256;
+/// The most cuts that a run takes if compaction keeps passing them.
+const CUTS_MAX: usize = 3;
+
+/// The context shared by the steps of a run.
+struct Creator<'a> {
+    session: &'a Session,
+    admin: &'a Admin,
+    arguments: &'a CreateBackup,
+    staging: &'a Staging,
+    /// The newest saved copy of each topic, by its ID.
+    previous: BTreeMap<String, TopicCopy>,
+    has_schedules: bool,
+}
 
 #[derive(Serialize)]
 struct CreateReport {
@@ -46,12 +53,8 @@ struct CreateReport {
     held_back: Vec<HeldBack>,
 }
 
-pub(super) async fn run(
-    session: &Session,
-    path: &Path,
-    mut selection: Vec<String>,
-    out: OutputArgs,
-) -> Result<(), Failure> {
+pub(super) async fn run(session: &Session, arguments: &CreateBackup) -> Result<(), Failure> {
+    let (path, mut selection) = (arguments.backup_dir.as_path(), arguments.topics.clone());
     selection.sort();
     selection.dedup();
     let mut run = Run { created_at_ms: env::wall_ms(), selection, ..Run::default() };
@@ -59,7 +62,7 @@ pub(super) async fn run(
     let admin = client.admin();
     let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
     run.cluster_id = cluster.broker.cluster_id;
-    let topics = list_topics(session, &admin, &run.selection).await?;
+    let mut topics = list_topics(session, &admin, &run.selection).await?;
     check_visibility(session, &admin, &run.selection, &topics).await?;
 
     let mut backup_dir = BackupDir::open(path, Access::Create)?;
@@ -68,42 +71,26 @@ pub(super) async fn run(
     }
     let staging = backup_dir.begin()?;
     run.number = staging.run();
-    let previous = previous_copies(&backup_dir, &topics);
-    let groups = committed_offsets(session, &admin).await?;
-    let queues = queues::read(session, &admin, &topics).await?;
-    let mut saved_schedules = match cluster.broker.feature_level >= SCHEDULES_LEVEL {
-        true => schedules::save(session, &admin, &staging, &topics).await?,
-        false => BTreeMap::new(),
+    let creator = Creator {
+        session,
+        admin: &admin,
+        arguments,
+        staging: &staging,
+        previous: previous_copies(&backup_dir, &topics),
+        has_schedules: cluster.broker.feature_level >= SCHEDULES_LEVEL,
     };
-    let sources: Vec<Source<'_>> = topics
-        .iter()
-        .flat_map(|topic| (0..topic.partitions).map(move |partition| (topic, partition)))
-        .map(|(topic, partition)| Source { session, admin: &admin, topic, partition })
-        .collect();
-    let bounds = all_bounds(&sources).await?;
-    let held_back = held_back::find(&admin, &sources, &bounds).await;
-
-    let copy = async |(source, bounds): (&Source<'_>, Option<Bounds>)| {
-        let previous = previous.get(&source.topic.id);
-        let previous = previous.and_then(|topic| topic.partitions.get(source.partition as usize));
-        let copied = match bounds {
-            Some(bounds) => {
-                none_if_topic_deleted(source.copy(path, &staging, previous, bounds).await)?
-            }
-            None => None,
-        };
-        Ok::<_, Failure>(((source.topic.name.clone(), source.partition), copied))
-    };
-    let mut copies: BTreeMap<_, _> = stream::iter(sources.iter().zip(bounds))
-        .map(copy)
-        .buffer_unordered(CONCURRENT_PARTITIONS)
-        .try_collect()
-        .await
-        .map_err(|failure| failure.context("nothing was saved"))?;
+    let saved = creator.cut_and_copy(&mut topics).await;
+    let (mut cut, mut copies) = saved.map_err(|failure| failure.context("nothing was saved"))?;
+    let held_back = held_back::find(&admin, &cut.extents).await;
+    let split = copies.iter().find(|(_, copy)| copy.may_split_transactions);
+    let split_cause = split.map(|((topic, _), _)| {
+        cut.pause_error.take().unwrap_or_else(|| format!("'{topic}' was compacted during the run"))
+    });
+    run.whole_transactions = Some(split_cause.is_none());
 
     let (mut new_records, mut new_bytes) = (0, 0);
     for TopicListing { name, id, partitions, replication_factor, config } in topics {
-        let copied = (0..partitions).map(|number| copies.remove(&(name.clone(), number)).flatten());
+        let copied = (0..partitions).map(|number| copies.remove(&(name.clone(), number)));
         let Some(copied) = copied.collect::<Option<Vec<CopyResult>>>() else {
             run.missing.push(format!("topic '{name}'"));
             continue;
@@ -112,29 +99,83 @@ pub(super) async fn run(
         new_bytes += copied.iter().map(|result| result.new_bytes).sum::<u64>();
         run.missing.extend(copied.iter().filter_map(|result| result.missing.clone()));
         let partitions = copied.into_iter().map(|result| result.copy).collect();
-        let schedules = saved_schedules.remove(&name).unwrap_or_default();
+        let schedules = cut.schedules.remove(&name).unwrap_or_default();
         run.topics
             .insert(name, TopicCopy { id, replication_factor, config, partitions, schedules });
     }
-    add_offsets(&mut run, groups);
-    queues::add(&mut run, queues);
+    add_offsets(&mut run, cut.groups);
+    queues::add(&mut run, cut.queues);
     let saved_schemas = schemas::save(session, &client, (&backup_dir, path), &staging).await;
     run.schemas = saved_schemas.map_err(|failure| failure.context("nothing was saved"))?;
     backup_dir.commit(staging, &run)?;
 
     for partition in &held_back {
-        warn(format!("{partition}; later records are left for the next run"));
+        warn(format!("{partition}; that transaction is left for the next run"));
+    }
+    if let Some(cause) = split_cause {
+        warn(format!(
+            "{cause}; the run may hold parts of the transactions that committed meanwhile, and a restore repeats their work"
+        ));
     }
     let created =
         CreateReport { run: RunSummary::from_run(&run), new_records, new_bytes, held_back };
     let summary = format!("run {}: {new_records} new; {}", run.number, created.run.contents());
-    report(session, out, &created, &summary)?;
+    report(session, arguments.out, &created, &summary)?;
     if run.missing.is_empty() {
         return Ok(());
     }
     let (number, missing) = (run.number, run.missing.join("; "));
     let message = format!("run {number} is incomplete; deleted while the backup ran: {missing}");
     Err(Failure::error(message).hint("everything else was saved; run the command again"))
+}
+
+impl Creator<'_> {
+    /// Compacted topics are copied first, so that little is wasted if compaction passes the cut and
+    /// another is needed.
+    async fn cut_and_copy(
+        &self,
+        topics: &mut Vec<TopicListing>,
+    ) -> Result<(Cut, ByPartition<CopyResult>), Failure> {
+        let mut cuts = 0;
+        loop {
+            let cut = self.cut(topics).await?;
+            cuts += 1;
+            let (compacted, others) =
+                self.sources(topics).into_iter().partition(Source::is_compacted);
+            let mut copies = self.copy(compacted, &cut).await?;
+            let is_whole = !copies.values().any(|copy| copy.may_split_transactions);
+            if is_whole || cut.pause_error.is_some() || cuts == CUTS_MAX {
+                copies.extend(self.copy(others, &cut).await?);
+                return Ok((cut, copies));
+            }
+        }
+    }
+
+    async fn copy(
+        &self,
+        sources: Vec<Source<'_>>,
+        cut: &Cut,
+    ) -> Result<ByPartition<CopyResult>, Failure> {
+        let copy = async |source: Source<'_>| {
+            let Some(extent) = cut.extents.get(&source.key()) else { return Ok(None) };
+            let previous = self.previous.get(&source.topic.id);
+            let previous = previous.and_then(|it| it.partitions.get(source.partition as usize));
+            let copied = source.copy(&self.arguments.backup_dir, self.staging, previous, extent);
+            none_if_topic_deleted(copied.await.map(|copied| (source.key(), copied)))
+        };
+        let copies = stream::iter(sources).map(copy).buffer_unordered(CONCURRENT_PARTITIONS);
+        Ok(copies.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+    }
+
+    fn sources<'a>(&'a self, topics: &'a [TopicListing]) -> Vec<Source<'a>> {
+        let (session, admin) = (self.session, self.admin);
+        let transaction_wait = self.arguments.transaction_wait;
+        topics
+            .iter()
+            .flat_map(|topic| (0..topic.partitions).map(move |partition| (topic, partition)))
+            .map(|(topic, partition)| Source { session, admin, topic, partition, transaction_wait })
+            .collect()
+    }
 }
 
 async fn list_topics(
@@ -209,26 +250,8 @@ fn previous_copies(backup_dir: &BackupDir, topics: &[TopicListing]) -> BTreeMap<
     previous
 }
 
-async fn committed_offsets(
-    session: &Session,
-    admin: &Admin,
-) -> Result<Vec<(String, Vec<CommittedOffset>)>, Failure> {
-    let groups =
-        session.with_timeout("nothing was saved: listing groups", admin.list_groups()).await?;
-    let fetch = async |group: String| {
-        let context = format!("nothing was saved: reading group '{}'", group.escape_debug());
-        let offsets = session.with_timeout(&context, admin.committed_offsets(&group)).await?;
-        Ok((group, offsets))
-    };
-    stream::iter(groups)
-        .map(|listing| fetch(listing.group))
-        .buffered(CONCURRENT_REQUESTS)
-        .try_collect()
-        .await
-}
-
 /// Adds the offsets that belong to the run's partitions.
-fn add_offsets(run: &mut Run, groups: Vec<(String, Vec<CommittedOffset>)>) {
+fn add_offsets(run: &mut Run, groups: GroupOffsets) {
     for (group, offsets) in groups {
         let save = |CommittedOffset { topic, topic_id, partition, offset, metadata, .. }| {
             let saved = run.topics.get(&topic).filter(|saved| saved.id == topic_id)?;
@@ -242,29 +265,6 @@ fn add_offsets(run: &mut Run, groups: Vec<(String, Vec<CommittedOffset>)>) {
             run.groups.insert(group, offsets);
         }
     }
-}
-
-/// Fetches the bounds of every partition; `None` if its topic was deleted after it was listed.
-async fn all_bounds(sources: &[Source<'_>]) -> Result<Vec<Option<Bounds>>, Failure> {
-    let mut all = Vec::with_capacity(sources.len());
-    for round in sources.chunks(CONCURRENT_BOUNDS_REQUESTS) {
-        let mut failed = Vec::new();
-        let mut first_failure = None;
-        for (source, bounds) in round.iter().zip(join_all(round.iter().map(Source::bounds)).await) {
-            match none_if_topic_deleted(bounds) {
-                Ok(bounds) => all.push(bounds),
-                Err(failure) => {
-                    failed.push(source.to_string());
-                    first_failure.get_or_insert(failure);
-                }
-            }
-        }
-        if let Some(failure) = first_failure {
-            let failed = failed.join(", ");
-            return Err(failure.context(&format!("nothing was saved: cannot read {failed}")));
-        }
-    }
-    Ok(all)
 }
 
 /// Maps the error for a deleted topic to `None`.

@@ -33,6 +33,8 @@ pub(super) struct RunSummary {
     /// The size of the run's files, including those that it shares with other runs.
     bytes: u64,
     missing: Vec<String>,
+    omits: &'static [&'static str],
+    whole_transactions: Option<bool>,
 }
 
 impl RunSummary {
@@ -51,6 +53,8 @@ impl RunSummary {
             schema_versions: run.schemas.as_ref().map(|schemas| schemas.versions),
             bytes: run.files().map(|file| file.bytes).fold(0, u64::saturating_add),
             missing: run.missing.clone(),
+            omits: run.omits(),
+            whole_transactions: run.whole_transactions,
         }
     }
 
@@ -69,10 +73,15 @@ impl RunSummary {
 
     fn row(&self) -> [String; 8] {
         let selection = self.selection.join(" ").escape_debug().to_string();
+        let state = match (&self.missing[..], self.omits) {
+            ([], []) => "complete",
+            ([], _) => "topics and offsets only",
+            _ => "incomplete",
+        };
         [
             self.run.to_string(),
             Timestamp(self.created_at_ms).to_string(),
-            if self.missing.is_empty() { "complete" } else { "incomplete" }.to_owned(),
+            state.to_owned(),
             self.topics.len().to_string(),
             self.groups.to_string(),
             self.records.to_string(),
@@ -116,6 +125,7 @@ struct VerifyReport {
     runs: Vec<u64>,
     files: usize,
     damaged: Vec<DamagedFile>,
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -145,7 +155,7 @@ pub(super) async fn verify(
     }
     // Each file is read once. A damaged one maps to its position in `damaged`.
     let mut checked: BTreeMap<DataFile, Option<usize>> = BTreeMap::new();
-    let mut newest = String::new();
+    let (mut newest, mut warnings) = (String::new(), Vec::new());
     for &number in &runs {
         if let Err(damage) = backup_dir.check_manifest(number) {
             damaged.push(DamagedFile { damage, topic: None, runs: [number].into() });
@@ -166,15 +176,15 @@ pub(super) async fn verify(
                 damaged[position].runs.insert(number);
             }
         }
-        if !run.missing.is_empty() {
-            warn(format!("run {number} is incomplete; it lacks {}", run.missing.join("; ")));
-        }
+        warnings.extend(run.warnings());
         newest = format!("run {number} has {}", RunSummary::from_run(&run).contents());
     }
+    warnings.iter().for_each(warn);
     if backup_dir.is_format_1() {
         warn("this backup has format 1, which has no checksums for its manifest and offsets");
     }
-    let verified = VerifyReport { intact: damaged.is_empty(), runs, files: checked.len(), damaged };
+    let verified =
+        VerifyReport { intact: damaged.is_empty(), runs, files: checked.len(), damaged, warnings };
     if verified.intact {
         let summary = format!("intact: {}; {newest}", count(verified.runs.len(), "run"));
         return report(session, out, &verified, &summary);

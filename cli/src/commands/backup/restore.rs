@@ -1,10 +1,13 @@
 //! `backup restore`: checks everything, then imports schemas, creates topics, fills them, commits
-//! offsets, creates queues and schedules, and applies the topics' own settings. Until that last step
-//! completes, repeating the command resumes the restore.
+//! offsets, creates queues and schedules, and applies the queues' and topics' own settings. Until
+//! that last step completes, repeating the command resumes the restore.
 
+mod limits;
 mod partition;
 mod plan;
+mod queue_settings;
 mod queues;
+mod schedules;
 mod schemas;
 mod select;
 mod settings;
@@ -19,7 +22,7 @@ use serde::Serialize;
 use self::plan::{Job, Plan, Progress};
 use self::schemas::SchemaPlan;
 use self::settings::Config;
-use super::{CONCURRENT_PARTITIONS, Session, count, report, schedules, warn};
+use super::{CONCURRENT_PARTITIONS, Session, count, report, warn};
 use crate::args::Restore;
 use crate::backup::directory::{Access, BackupDir};
 use crate::commands::schema::import::Import;
@@ -67,11 +70,16 @@ pub(super) async fn run(session: &Session, arguments: &Restore) -> Result<(), Fa
     let topics = select::select(&backup_dir, arguments)?;
     let client = session.connect().await?;
     let restorer = Restorer { session, admin: client.admin(), arguments };
+    if arguments.only_schedules {
+        return restorer.restore_only_schedules(&topics).await;
+    }
     let unchanged = |failure: Failure| failure.context("nothing was restored");
     let mut plan = restorer.plan(topics).await.map_err(unchanged)?;
     let schemas = restorer.plan_schemas(&client.schemas(), &backup_dir, &plan).await;
     let schemas = schemas.map_err(unchanged)?;
-    match schemas.import.as_ref().filter(|import| !import.is_empty()) {
+    let import = schemas.import.as_ref().filter(|import| !import.is_empty());
+    restorer.check_limits(&plan, import.is_some()).await.map_err(unchanged)?;
+    match import {
         _ if arguments.dry_run => {}
         None => restorer.restore_topics(&mut plan).await?,
         Some(import) => {
@@ -96,10 +104,19 @@ impl Restorer<'_> {
     async fn create_topics(&self, plan: &mut Plan) -> Result<(), Failure> {
         for index in 0..plan.jobs.len() {
             let job = &plan.jobs[index];
-            if job.progress != Progress::New {
-                continue;
+            let mut config = settings::while_restoring(&job.config, plan.marker);
+            if !job.topic.copy.schedules.is_empty() {
+                settings::accept_any_schedule(&mut config);
             }
-            let config = settings::while_restoring(&job.config, plan.marker);
+            match job.progress {
+                Progress::New => {}
+                Progress::Finished => continue,
+                // An earlier version suspended fewer settings.
+                Progress::Partial(_) => {
+                    self.apply_settings(job, &config).await?;
+                    continue;
+                }
+            }
             let new = NewTopic { config, ..job.new_topic() };
             let context = format!("creating '{}'", new.name);
             let create = async |admin: Admin| admin.create_topic(new.clone()).await;
@@ -155,33 +172,29 @@ impl Restorer<'_> {
             .await?;
         self.commit_offsets(plan).await?;
         self.restore_queues(plan).await?;
-        self.create_schedules(plan).await?;
+        self.restore_schedules(&plan.topics_with_schedules()).await?.check_none_rejected()?;
+        // Nothing above lets the cluster delete a record.
+        self.start_queues(plan).await?;
         for job in plan.unfinished() {
-            let (set, unset): (Vec<_>, Vec<_>) = settings::SUSPENDED
-                .into_iter()
-                .map(str::to_owned)
-                .chain(self.arguments.config.iter().map(|(key, _)| key.clone()))
-                .partition(|key| job.config.contains_key(key));
-            let set = set.into_iter().map(|key| (key.clone(), job.config[&key].clone()));
-            let context = format!("applying the settings of '{}'", job.topic.name);
-            self.session
-                .with_timeout(&context, self.admin.update_topic(&job.topic.name, set, unset))
-                .await?;
+            self.apply_settings(job, &job.config).await?;
         }
         Ok(())
     }
 
-    async fn create_schedules(&self, plan: &Plan) -> Result<(), Failure> {
-        let mut topics = plan.unfinished().map(|job| &job.topic);
-        if topics.all(|topic| topic.copy.schedules.is_empty()) {
-            return Ok(());
-        }
-        let (client, backup_dir) = (self.session.connect().await?, &self.arguments.backup_dir);
-        for Job { topic, .. } in plan.unfinished() {
-            let (files, names) = (&topic.copy.schedules, (&*topic.source, &*topic.name));
-            schedules::restore(self.session, &client, backup_dir, files, names).await?;
-        }
-        Ok(())
+    /// Gives the suspended and the overridden settings of a topic the values in `config`.
+    async fn apply_settings(&self, job: &Job, config: &Config) -> Result<(), Failure> {
+        let (set, unset): (Vec<_>, Vec<_>) = settings::SUSPENDED
+            .into_iter()
+            .chain(
+                settings::EVENT_LIMITS.into_iter().filter(|_| !job.topic.copy.schedules.is_empty()),
+            )
+            .map(str::to_owned)
+            .chain(self.arguments.config.iter().map(|(key, _)| key.clone()))
+            .partition(|key| config.contains_key(key));
+        let set = set.into_iter().map(|key| (key.clone(), config[&key].clone()));
+        let context = format!("applying the settings of '{}'", job.topic.name);
+        let update = self.admin.update_topic(&job.topic.name, set, unset);
+        self.session.with_timeout(&context, update).await.map(drop)
     }
 
     async fn commit_offsets(&self, plan: &Plan) -> Result<(), Failure> {

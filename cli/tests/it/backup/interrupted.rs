@@ -11,6 +11,7 @@ use highwater_broker::{Broker, BrokerOptions, FaultHook, FaultPoint};
 use highwater_client::{Start, StoredBatch};
 use highwater_testing::until;
 
+use super::transactions::{begin, commit};
 use super::{admin, assert_exit, backup_path, contents, create, files, publish, spawn};
 use crate::cluster::Cluster;
 
@@ -149,6 +150,33 @@ fn compaction_during_a_run_neither_loses_a_key_nor_brings_one_back() {
 }
 
 #[test]
+fn transaction_during_a_run_stays_whole_even_if_compaction_passes_the_cut() {
+    for (compacts, table, log) in
+        [(false, "replaced\n", "first\n"), (true, "new\n", "first\nsecond\n")]
+    {
+        let gated = GatedBroker::start(FaultPoint::Read);
+        let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
+        cluster.run_ok(&["topic", "create", "table", "-c", "cleanup.policy=compact"]);
+        cluster.run_ok(&["topic", "create", "log"]);
+        commit(cluster, begin(cluster, "writer", &[("table", "replaced"), ("log", "first")]));
+        let backup = gated.pause_after(2, &["backup", "create", path]);
+        commit(cluster, begin(cluster, "writer", &[("table", "new"), ("log", "second")]));
+        if compacts {
+            cluster.run_ok(&["topic", "alter", "table", "-c", "max.compaction.lag.ms=1", "--yes"]);
+            cluster.runtime.block_on(until("the old value is removed", || async {
+                !has_key(&cluster.dir.path().join("data/groups"), b"replaced")
+            }));
+        }
+        assert_exit(&gated.resume(backup), 0, "");
+        cluster.run_ok(&["backup", "restore", path, "--as", "old-{topic}"]);
+        assert_eq!(
+            ["old-table", "old-log"].map(|it| cluster.run_ok(&["consume", it])),
+            [table, log]
+        );
+    }
+}
+
+#[test]
 fn compaction_between_two_runs_does_not_bring_a_key_back() {
     let gated = GatedBroker::start(FaultPoint::Read);
     let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
@@ -250,6 +278,16 @@ fn restore_interrupted_while_applying_settings_resumes() {
     cluster.run_ok(&["topic", "alter", "a", "--unset", "min.compaction.lag.ms", "--yes"]);
     cluster.run_ok(&["backup", "restore", path]);
     assert_eq!(settings_of(cluster, "b"), [("retention.ms".into(), "86400000".into())]);
+}
+
+#[test]
+fn restore_resumes_after_an_event_was_added_to_a_full_partition() {
+    let gated = GatedBroker::start(FaultPoint::Commit);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
+    interrupted_restore(&gated, path);
+    publish(cluster, "b", "overdue\n");
+    cluster.run_ok(&["backup", "restore", path]);
+    assert_eq!(cluster.run_ok(&["consume", "b"]), "one\ntwo\noverdue\n");
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Queues in backups.
 
+use highwater_testing::until;
 use serde_json::json;
 
-use super::{assert_exit, backup_path};
+use super::{assert_exit, backup_path, publish};
 use crate::cluster::Cluster;
 use crate::queues::{consume, start, wait_for_dead_letters};
 
@@ -66,4 +67,50 @@ fn share_group_is_configured_by_a_restore_unless_it_has_a_configuration() {
         assert!(exported.contains(&format!("count.limit: {expected}\n")), "{exported}");
         assert!(exported.contains("max_deliveries: 4\n"), "{exported}");
     }
+}
+
+#[test]
+fn renamed_queue_never_writes_to_the_original_dead_letter_topic() {
+    let cluster = start(&["--dead-letter-topic", "failed"], "a:0\n");
+    let path = &backup_path(&cluster);
+    let file = "share-groups: {shipping: {config: {errors.deadletterqueue.topic.name: failed}}}\n\
+        queues: {'shipping:orders': {topic: orders, config: {dead_letter_topic: failed}}}";
+    assert_exit(&cluster.produce(&["apply", "-"], file.as_bytes()), 0, "");
+    cluster.run_ok(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "old-{topic}"]);
+    cluster.run_ok(&["backup", "restore", path, "--topics", "orders", "--as", "copy"]);
+    for (queue, letters) in [
+        ("old-orders.jobs", "old-failed"),
+        ("copy.jobs", "copy.jobs.dead-letter"),
+        ("shipping:copy", "shipping.copy.dead-letter"),
+    ] {
+        consume(&cluster, queue, &["-n", "1", "--reject"]);
+        let has_letter = async || cluster.run_ok(&["consume", letters]) == "0\n";
+        cluster.runtime.block_on(until("the dead letter", has_letter));
+    }
+    assert_eq!(cluster.run_ok(&["consume", "failed"]), "");
+}
+
+#[test]
+fn finished_queue_does_not_delete_the_messages_of_another() {
+    let cluster = Cluster::start_with(|config| config.topics.retention_check_ms = 10);
+    let path = &backup_path(&cluster);
+    cluster.run_ok(&["topic", "create", "orders", "-c", "segment.bytes=1MiB"]);
+    publish(&cluster, "orders", &format!("{}\n", "x".repeat(600_000)).repeat(5));
+    let create = |options: &[&str]| {
+        cluster.run_ok(&[&["queue", "create", "--topic", "orders"], options].concat())
+    };
+    create(&["slow"]);
+    for name in ["a", "b", "c", "d"] {
+        create(&[name, "--from", "end", "--retention", "acknowledged", "--yes"]);
+    }
+    cluster.run_ok(&["backup", "create", path, "--topics", "orders"]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "all"]);
+    let skipping =
+        cluster.cli(&["backup", "restore", path, "--as", "some", "--skip-queues", "slow"]);
+    assert_exit(&skipping, 0, "without retention=acknowledged");
+    for topic in ["all", "some"] {
+        assert_eq!(cluster.run_ok(&["consume", topic, "-f", "%o"]), "01234");
+    }
+    assert_eq!(cluster.run_ok(&["export"]).matches("retention: acknowledged").count(), 8);
 }

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use highwater_client::StoredBatch;
+use highwater_client::{Isolation, PartitionCut, StoredBatch};
 
+use super::cut::Extent;
 use super::source::{Bounds, Reader, Source};
 use crate::backup::data::{self, Digest, Scan};
 use crate::backup::manifest::{BatchId, DataFile, PartitionCopy, topic_directory};
-use crate::backup::staging::Staging;
+use crate::backup::staging::{Staging, Writer};
 use crate::commands::backup::warn;
 use crate::failure::Failure;
 
@@ -16,12 +17,45 @@ use crate::failure::Failure;
 const ATTEMPTS_MAX: usize = 8;
 
 /// The result of copying one partition.
+#[derive(Default)]
 pub(super) struct CopyResult {
     pub(super) copy: PartitionCopy,
     pub(super) new_records: u64,
     pub(super) new_bytes: u64,
     /// The offsets that were deleted before they could be read.
     pub(super) missing: Option<String>,
+    /// Whether it has records of a transaction that is not known to have committed before the cut.
+    pub(super) may_split_transactions: bool,
+}
+
+impl CopyResult {
+    fn count(&mut self, batch: &StoredBatch) {
+        self.new_records += data::records_from(batch, self.copy.first_offset);
+        self.new_bytes += batch.bytes().len() as u64;
+    }
+}
+
+/// What an attempt copies.
+#[derive(Clone, Copy)]
+struct Scope<'a> {
+    /// The offsets of which every committed record is copied.
+    stable: Bounds,
+    /// The offsets after those, of which the transactions that `cut` excludes are left out.
+    tail: Bounds,
+    cut: Option<&'a PartitionCut>,
+    is_compacted: bool,
+}
+
+impl Scope<'_> {
+    fn start_at(&mut self, offset: i64) {
+        for bounds in [&mut self.stable, &mut self.tail] {
+            (bounds.start, bounds.end) = (bounds.start.max(offset), bounds.end.max(offset));
+        }
+    }
+
+    fn may_split_transaction(&self, batch: &StoredBatch) -> bool {
+        self.cut.map_or(batch.transactional_producer().is_some(), |cut| cut.excludes(batch))
+    }
 }
 
 /// The outcome of one attempt to copy a partition.
@@ -31,6 +65,8 @@ enum Attempt {
     OutOfRange(i64),
     /// Compaction changed the partition between two reads.
     Compacted,
+    /// Compaction has reached the tail, so an excluded record may have replaced one of the cut.
+    TailCompacted,
 }
 
 /// A file of the previous run that passed its checks.
@@ -48,26 +84,41 @@ impl Source<'_> {
         backup_dir: &Path,
         staging: &Staging,
         previous: Option<&PartitionCopy>,
-        initial: Bounds,
+        extent: &Extent,
     ) -> Result<CopyResult, Failure> {
-        let mut bounds = initial;
-        let mut is_compacted = self.is_compacted();
+        let (initial, cut) = (extent.bounds, extent.transactions.as_ref());
+        if cut.is_some_and(|cut| initial.end < cut.high_watermark()) {
+            return Err(self.truncation_error());
+        }
+        let stable = cut.map_or(initial, |cut| Bounds {
+            end: cut.stable_offset(),
+            epoch: cut.leader_epoch(),
+            ..initial
+        });
+        let tail = Bounds { start: stable.end, ..initial };
+        let mut scope = Scope { stable, tail, cut, is_compacted: self.is_compacted() };
         for _ in 0..ATTEMPTS_MAX {
-            match self.attempt(backup_dir, staging, previous, bounds, is_compacted).await? {
+            match self.attempt(backup_dir, staging, previous, scope).await? {
                 Attempt::Done(copied) => {
-                    let (first, next) = (initial.start, bounds.start.min(initial.end));
+                    let (first, next) = (initial.start, scope.stable.start.min(initial.end));
                     let missing = (first < next)
                         .then(|| format!("offsets {first} to {} of {self}", next - 1));
                     return Ok(CopyResult { missing, ..copied });
                 }
                 Attempt::OutOfRange(position) => {
-                    bounds = self.bounds().await?;
+                    let bounds = self.bounds().await?;
                     if bounds.start <= position || bounds.end < initial.end {
                         return Err(self.truncation_error());
                     }
+                    scope.start_at(bounds.start);
                 }
                 // Compaction may have been on only between two runs.
-                Attempt::Compacted => is_compacted = true,
+                Attempt::Compacted => scope.is_compacted = true,
+                Attempt::TailCompacted => {
+                    self.wait_until_stable(scope.tail.end).await?;
+                    scope.stable = Bounds { start: scope.stable.start, ..scope.tail };
+                    scope.tail.start = scope.tail.end;
+                }
             }
         }
         let message =
@@ -81,10 +132,10 @@ impl Source<'_> {
         backup_dir: &Path,
         staging: &Staging,
         previous: Option<&PartitionCopy>,
-        bounds: Bounds,
-        is_compacted: bool,
+        scope: Scope<'_>,
     ) -> Result<Attempt, Failure> {
-        let mut reader = Reader::new(self, bounds);
+        let Scope { stable: bounds, is_compacted, .. } = scope;
+        let mut reader = Reader::new(self, bounds, Isolation::Committed);
         let candidates = candidates(backup_dir, previous, bounds).await;
         let reused =
             self.reusable_prefix(&mut reader, candidates, bounds.start, is_compacted).await?;
@@ -94,7 +145,8 @@ impl Source<'_> {
         let directory = topic_directory(&self.topic.name, &self.topic.id);
         let mut writer = staging.writer(&directory, self.partition, previous.is_none());
         let mut position = files.last().map_or(bounds.start, |file| file.next_offset);
-        let (mut new_records, mut new_bytes) = (0, 0);
+        let mut result = CopyResult::default();
+        result.copy.first_offset = bounds.start;
         let mut may_lack_tombstones = false;
         while position < reader.end {
             let has_earlier_data = position > bounds.start;
@@ -104,12 +156,12 @@ impl Source<'_> {
             may_lack_tombstones |= reader.found_gap && has_earlier_data;
             for batch in batches.iter().take_while(|batch| batch.first_offset() < reader.end) {
                 writer.write(batch).await?;
-                new_records += data::records_from(batch, bounds.start);
-                new_bytes += batch.bytes().len() as u64;
+                result.count(batch);
+                result.may_split_transactions |= scope.may_split_transaction(batch);
             }
         }
         files.extend(writer.finish().await?);
-        let next_offset = files.last().map_or(reader.end, |file| file.next_offset.max(reader.end));
+        let copied_to = reader.end;
 
         // A gap may hide an expired tombstone whose key was read earlier, and a restore would bring
         // that key back. Compaction removes a key's records before it removes the tombstone. So if
@@ -120,14 +172,51 @@ impl Source<'_> {
                 return Ok(Attempt::Compacted);
             }
         }
-        let copy = PartitionCopy {
-            records: reused_records + new_records,
+        if copied_to < scope.tail.end {
+            if copied_to > bounds.end {
+                return Ok(Attempt::TailCompacted);
+            }
+            let mut writer = staging.writer(&directory, format!("{}-tail", self.partition), false);
+            if let Some(interruption) = self.copy_tail(scope, &mut writer, &mut result).await? {
+                return Ok(interruption);
+            }
+            files.extend(writer.finish().await?);
+        }
+        result.copy = PartitionCopy {
+            records: reused_records + result.new_records,
             bytes: files.iter().map(|file| file.bytes).sum(),
             first_offset: bounds.start,
-            next_offset,
+            next_offset: files.last().map_or(copied_to, |file| file.next_offset.max(copied_to)),
             files,
         };
-        Ok(Attempt::Done(CopyResult { copy, new_records, new_bytes, missing: None }))
+        Ok(Attempt::Done(result))
+    }
+
+    /// Copies the tail, or returns what has prevented that.
+    async fn copy_tail(
+        &self,
+        scope: Scope<'_>,
+        writer: &mut Writer<'_>,
+        result: &mut CopyResult,
+    ) -> Result<Option<Attempt>, Failure> {
+        let mut reader = Reader::new(self, scope.tail, Isolation::Uncommitted);
+        let Bounds { start: mut position, end, .. } = scope.tail;
+        while position < end {
+            let Some(mut batches) = reader.read(&mut position).await? else {
+                return Ok(Some(Attempt::OutOfRange(position)));
+            };
+            if reader.found_gap {
+                return Ok(Some(Attempt::TailCompacted));
+            }
+            batches.retain(|it| it.first_offset() < end && !scope.may_split_transaction(it));
+            for batch in batches {
+                // An excluded transaction may commit, so no later run may reuse this file. Without
+                // their epochs, its batches never match the cluster's, in any version of the CLI.
+                writer.write(&batch.without_leader_epoch().map_err(Failure::error)?).await?;
+                result.count(&batch);
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the leading files whose contents the cluster still has.

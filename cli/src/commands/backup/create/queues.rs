@@ -40,15 +40,12 @@ pub(super) async fn read(
             snapshot => snapshot.map(Some),
         }
     };
-    let snapshot = async {
-        let mut queues = definitions_if_supported(session, admin).await?;
-        queues.retain(|queue| ids.contains(queue.topic_id.as_str()));
-        let queues = stream::iter(queues).map(progress).buffered(CONCURRENT_REQUESTS);
-        let queues: Vec<_> = queues.try_collect().await?;
-        let share_groups = share_group_configs(session, admin).await?;
-        Ok(Snapshot { queues: queues.into_iter().flatten().collect(), share_groups })
-    };
-    snapshot.await.map_err(|failure: Failure| failure.context("nothing was saved"))
+    let mut queues = definitions_if_supported(session, admin).await?;
+    queues.retain(|queue| ids.contains(queue.topic_id.as_str()));
+    let queues = stream::iter(queues).map(progress).buffered(CONCURRENT_REQUESTS);
+    let queues: Vec<_> = queues.try_collect().await?;
+    let share_groups = share_group_configs(session, admin).await?;
+    Ok(Snapshot { queues: queues.into_iter().flatten().collect(), share_groups })
 }
 
 /// Adds the queues whose topics the run has.

@@ -1,15 +1,21 @@
 //! Reading a partition for a backup while the cluster may compact, trim or truncate it.
 
 use std::fmt;
+use std::time::Duration;
 
 use highwater_client::{
-    Admin, FetchedBatches, Isolation, Start, StoredBatch, TopicListing, reason,
+    Admin, Code, FetchedBatches, Isolation, PartitionCut, Start, StoredBatch, TopicListing, reason,
 };
 
 use crate::backup::manifest::is_compacted;
 use crate::commands::Session;
 use crate::commands::backup::REQUEST_BYTES;
-use crate::failure::Failure;
+use crate::env;
+use crate::failure::{Exit, Failure};
+use crate::views::BlockingView;
+
+/// How often a run checks whether a transaction has ended.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The partition in the cluster that a backup reads from.
 pub(super) struct Source<'a> {
@@ -17,6 +23,7 @@ pub(super) struct Source<'a> {
     pub(super) admin: &'a Admin,
     pub(super) topic: &'a TopicListing,
     pub(super) partition: u32,
+    pub(super) transaction_wait: Duration,
 }
 
 /// The offsets `start..end` that a partition held, according to the leader of `epoch`.
@@ -24,7 +31,7 @@ pub(super) struct Source<'a> {
 pub(super) struct Bounds {
     pub(super) start: i64,
     pub(super) end: i64,
-    epoch: u64,
+    pub(super) epoch: u64,
 }
 
 impl Bounds {
@@ -51,39 +58,85 @@ impl fmt::Display for Source<'_> {
 }
 
 impl Source<'_> {
+    pub(super) fn key(&self) -> (String, u32) {
+        (self.topic.name.clone(), self.partition)
+    }
+
     pub(super) fn is_compacted(&self) -> bool {
         is_compacted(&self.topic.config)
     }
 
     /// Fetches the bounds from the leader, which first confirms its leadership with a quorum (ADR
-    /// 13).
+    /// 13). They include open transactions.
     pub(super) async fn bounds(&self) -> Result<Bounds, Failure> {
-        Ok(Bounds::from_fetch(&self.fetch(Start::Latest, 1).await?))
+        Ok(Bounds::from_fetch(&self.fetch(Start::Latest, 1, Isolation::Uncommitted).await?))
+    }
+
+    /// Returns the committed transactions, or `None` if a node is too old to report them.
+    pub(super) async fn cut(&self) -> Result<Option<PartitionCut>, Failure> {
+        let cut = async {
+            match self.admin.partition_cut(&self.topic.name, &self.topic.id, self.partition).await {
+                Err(error) if error.code() == Code::Unimplemented => Ok(None),
+                cut => cut.map(Some),
+            }
+        };
+        self.session.with_timeout(&format!("reading {self}"), cut).await
+    }
+
+    /// Waits until every transaction with a record before `end` has ended.
+    pub(super) async fn wait_until_stable(&self, end: i64) -> Result<(), Failure> {
+        let started = env::now();
+        while self.fetch(Start::Latest, 1, Isolation::Committed).await?.high_watermark < end {
+            if env::now() - started >= self.transaction_wait {
+                return Err(self.open_transaction_error().await);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn open_transaction_error(&self) -> Failure {
+        let range = [(self.partition, 0..0)];
+        let backlogs = self.admin.backlogs_with_names(&self.topic.name, &range).await;
+        let message = match backlogs.ok().and_then(|mut it| it.pop()??.held_by) {
+            Some(held_by) => format!("{self} {}", BlockingView::from(held_by)),
+            None => format!("{self} is held back by an open transaction"),
+        };
+        Failure::new(Exit::TimedOut, message)
+            .hint("raise --transaction-wait, or end it with 'broker-cli transaction abort'")
     }
 
     /// Returns the batch that contains `offset`, if the partition has that offset.
     pub(super) async fn batch_at(&self, offset: i64) -> Result<Option<StoredBatch>, Failure> {
-        match self.fetch(Start::Offset(offset), 1).await {
+        match self.fetch(Start::Offset(offset), 1, Isolation::Committed).await {
             Err(failure) if failure.has_reason(reason::OFFSET_OUT_OF_RANGE) => Ok(None),
             fetched => Ok(fetched?.batches.into_iter().next()),
         }
     }
 
-    /// Whether compaction may have caused a gap in a response that began at `position`. Otherwise
-    /// markers, aborted records or a restore did.
+    /// Whether the leader of `leader_epoch` may have compacted offsets from `position` on.
     async fn may_be_compacted(&self, position: i64, leader_epoch: u64) -> Result<bool, Failure> {
-        if self.is_compacted() {
-            return Ok(true);
-        }
         let range = [(self.partition, position..position)];
         let backlogs = self.admin.backlogs(&self.topic.name, &range, Isolation::Committed);
         let mut backlogs = self.session.with_timeout(&format!("reading {self}"), backlogs).await?;
         Ok(backlogs.pop().flatten().and_then(|it| it.uncompacted_in_epoch) != Some(leader_epoch))
     }
 
-    async fn fetch(&self, from: Start, bytes_max: u32) -> Result<FetchedBatches, Failure> {
+    async fn fetch(
+        &self,
+        from: Start,
+        bytes_max: u32,
+        isolation: Isolation,
+    ) -> Result<FetchedBatches, Failure> {
         let TopicListing { name, id, .. } = self.topic;
-        let fetch = self.admin.fetch_batches_by_id(name, id, self.partition, from, bytes_max);
+        let fetch = self.admin.fetch_batches_with_isolation(
+            name,
+            id,
+            self.partition,
+            from,
+            bytes_max,
+            isolation,
+        );
         self.session.with_timeout(&format!("reading {self}"), fetch).await
     }
 
@@ -96,11 +149,12 @@ impl Source<'_> {
 /// Reads ranges of a partition and detects gaps left by compaction.
 pub(super) struct Reader<'a> {
     source: &'a Source<'a>,
+    isolation: Isolation,
     /// The initial bounds, then one entry for each leader epoch in which the end was extended.
     bounds: Vec<Bounds>,
     /// The offset that the copy must reach. Compaction drops a record once a newer one has the same
-    /// key, and the newer one may lie past the initial end. So each gap that it may have left
-    /// extends this to the current end.
+    /// key, and the newer one may lie past the initial end. So once compaction has passed this
+    /// offset, a gap extends it to the current end.
     pub(super) end: i64,
     /// Whether the last response may lack records because of compaction, which any topic may have
     /// had earlier.
@@ -111,9 +165,10 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(source: &'a Source<'a>, bounds: Bounds) -> Self {
+    pub(super) fn new(source: &'a Source<'a>, bounds: Bounds, isolation: Isolation) -> Self {
         Self {
             source,
+            isolation,
             bounds: vec![bounds],
             end: bounds.end,
             found_gap: false,
@@ -128,7 +183,8 @@ impl<'a> Reader<'a> {
         &mut self,
         position: &mut i64,
     ) -> Result<Option<Vec<StoredBatch>>, Failure> {
-        let fetched = match self.source.fetch(Start::Offset(*position), REQUEST_BYTES).await {
+        let fetch = self.source.fetch(Start::Offset(*position), REQUEST_BYTES, self.isolation);
+        let fetched = match fetch.await {
             Err(failure) if failure.has_reason(reason::OFFSET_OUT_OF_RANGE) => return Ok(None),
             fetched => fetched?,
         };
@@ -141,8 +197,11 @@ impl<'a> Reader<'a> {
         self.leader_changed |= self.last_epoch.replace(epoch).is_some_and(|last| last != epoch);
         self.found_gap =
             has_gap(*position, &fetched) && self.source.may_be_compacted(*position, epoch).await?;
-        if self.found_gap {
-            self.end = self.end.max(fetched.high_watermark);
+        if self.found_gap
+            && fetched.high_watermark > self.end
+            && self.source.may_be_compacted(self.end, epoch).await?
+        {
+            self.end = fetched.high_watermark;
             self.bounds.pop_if(|last| last.epoch == epoch);
             self.bounds.push(Bounds { end: self.end, ..Bounds::from_fetch(&fetched) });
         }

@@ -7,6 +7,7 @@ use highwater_client::{NewTopic, NodeState, TopicListing, reason};
 
 use super::Restorer;
 use super::partition::{self, Contents, Target};
+use super::schedules::with_schedules;
 use super::select::SelectedTopic;
 use super::settings::{self, Config, Marker};
 use crate::backup::data;
@@ -54,6 +55,10 @@ pub(super) enum Progress {
 }
 
 impl Plan {
+    pub(super) fn topics_with_schedules(&self) -> Vec<&SelectedTopic> {
+        with_schedules(self.unfinished().map(|job| &job.topic))
+    }
+
     pub(super) fn unfinished(&self) -> impl Iterator<Item = &Job> {
         self.jobs.iter().filter(|job| job.progress != Progress::Finished)
     }
@@ -94,9 +99,16 @@ impl Restorer<'_> {
             Plan { marker: Marker::new(&topics), jobs: Vec::new(), damaged_topics: Vec::new() };
         for topic in topics {
             let mut config = topic.copy.config.clone();
+            let replication_factor = topic.copy.replication_factor.min(nodes);
+            if let Some((key, value)) = settings::fit_to_replicas(&mut config, replication_factor) {
+                warn(format!(
+                    "'{}' is restored without {key}={value}: it has too few replicas",
+                    topic.name
+                ));
+            }
             config.extend(self.arguments.config.iter().cloned());
             plan.jobs.push(Job {
-                replication_factor: topic.copy.replication_factor.min(nodes),
+                replication_factor,
                 topic,
                 topic_id: String::new(),
                 progress: Progress::New,
@@ -110,6 +122,7 @@ impl Restorer<'_> {
         self.check_settings(&mut plan).await?;
         self.check_groups(&plan).await?;
         self.check_queues(&plan).await?;
+        self.check_schedules(&plan.topics_with_schedules()).await?;
         Ok(plan)
     }
 
@@ -208,9 +221,12 @@ impl Restorer<'_> {
     async fn restored_ends(&self, job: &Job) -> Result<Vec<i64>, Failure> {
         let mut ends = Vec::new();
         for target in self.targets(job) {
-            ends.push(
-                target.verified_end_offset(0).await?.ok_or_else(|| target.divergence_error())?,
-            );
+            ends.push(match target.verified_end_offset(0).await? {
+                Some(end) => end,
+                // Restored schedules and queues may already have added or deleted records.
+                None if target.is_finished(false).await? => target.copy.next_offset,
+                None => return Err(target.divergence_error()),
+            });
         }
         Ok(ends)
     }
@@ -293,15 +309,23 @@ impl Restorer<'_> {
             return Err(Failure::error(active.join("; "))
                 .hint("stop them, or leave a group's offsets alone with --skip-groups NAME"));
         }
-        if !enforces_permissions(session, admin).await? {
+        let permissions = groups.iter().map(|group| format!("consume group {group}"));
+        let hint = "grant it, or leave the group's offsets alone with --skip-groups NAME";
+        self.require(permissions).await.map_err(|failure| failure.hint(hint))
+    }
+
+    /// Fails if the caller lacks any of these permissions.
+    pub(super) async fn require(
+        &self,
+        permissions: impl Iterator<Item = String>,
+    ) -> Result<(), Failure> {
+        if !enforces_permissions(self.session, &self.admin).await? {
             return Ok(());
         }
-        for group in groups {
-            if lacks_permission(session, admin, &format!("consume group {group}")).await? {
-                let message =
-                    format!("permission 'consume group {}' is missing", group.escape_debug());
-                return Err(Failure::new(Exit::NotAllowed, message)
-                    .hint("grant it, or leave the group's offsets alone with --skip-groups NAME"));
+        for permission in permissions {
+            if lacks_permission(self.session, &self.admin, &permission).await? {
+                let message = format!("permission '{}' is missing", permission.escape_debug());
+                return Err(Failure::new(Exit::NotAllowed, message));
             }
         }
         Ok(())

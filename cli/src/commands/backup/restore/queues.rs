@@ -7,6 +7,7 @@ use highwater_client::{Admin, Start, reason};
 
 use super::Restorer;
 use super::plan::{Job, Plan};
+use super::queue_settings::{self, PAUSED};
 use super::select::SelectedQueue;
 use super::settings::Config;
 use crate::commands::queue::{
@@ -14,10 +15,9 @@ use crate::commands::queue::{
 };
 use crate::failure::Failure;
 
-const PAUSED: &str = "paused";
 const SKIP_HINT: &str = "leave a queue out with --skip-queues NAME";
 
-fn queues(plan: &Plan) -> impl Iterator<Item = (&Job, &SelectedQueue)> {
+pub(super) fn queues(plan: &Plan) -> impl Iterator<Item = (&Job, &SelectedQueue)> {
     plan.unfinished().flat_map(|job| job.topic.queues.iter().map(move |queue| (job, queue)))
 }
 
@@ -61,6 +61,10 @@ impl Restorer<'_> {
                 _ => {}
             }
         }
+        // The cluster cannot check this before the queue's topic exists.
+        let targets = queues(plan).filter_map(|(_, queue)| queue.dead_letter_topic());
+        let permissions = targets.map(|topic| format!("publish topic {topic}"));
+        self.require(permissions).await.map_err(|it| it.and_hint(SKIP_HINT))?;
         for (group, config) in self.missing_share_groups(plan).await? {
             let context = format!("checking share group '{}'", group.escape_debug());
             let planned = admin.plan_share_group_config(group, config.clone(), []);
@@ -81,7 +85,7 @@ impl Restorer<'_> {
         Ok(saved.filter(|(group, it)| !it.is_empty() && !existing.contains_key(*group)).collect())
     }
 
-    async fn existing_queues(&self) -> Result<BTreeMap<String, Queue>, Failure> {
+    pub(super) async fn existing_queues(&self) -> Result<BTreeMap<String, Queue>, Failure> {
         let queues = definitions_if_supported(self.session, &self.admin).await?;
         Ok(queues.into_iter().map(|queue| (queue.name.clone(), queue)).collect())
     }
@@ -106,6 +110,20 @@ impl Restorer<'_> {
         Ok(())
     }
 
+    /// Gives the queues their saved settings. With `retention=acknowledged`, one queue deletes what
+    /// the others have finished too, so all of them must be restored first.
+    pub(super) async fn start_queues(&self, plan: &Plan) -> Result<(), Failure> {
+        for (_, SelectedQueue { name, saved }) in queues(plan) {
+            let unset = queue_settings::suspended()
+                .into_keys()
+                .filter(|key| !saved.config.contains_key(key));
+            let context = format!("starting queue '{}'", name.escape_debug());
+            let update = self.admin.update_queue(name, saved.config.clone(), unset);
+            self.session.with_timeout(&context, update).await?;
+        }
+        Ok(())
+    }
+
     /// Creates a queue paused, so that no worker receives a finished message before it has moved.
     async fn restore_queue(
         &self,
@@ -116,13 +134,19 @@ impl Restorer<'_> {
         let Self { session, admin, .. } = self;
         let (name, saved) = (&queue.name, &queue.saved);
         let partitions = || (0..).zip(&saved.partitions);
-        let new = new_queue(job, queue).setting(PAUSED, "true").if_not_exists();
+        let new = new_queue(job, queue).settings(queue_settings::suspended()).if_not_exists();
         let new = partitions().fold(new, |new, (number, it)| new.start_at(number, it.start_offset));
         let create = async |admin: Admin| admin.create_queue(new.clone()).await;
         let created = session.change_with_retry(context, create).await?;
         if created.settings.get(PAUSED).is_some_and(|paused| paused != "true") {
             // An earlier attempt has completed the queue, and workers may have used it since.
             return Ok(());
+        }
+        // A share group's configuration or an earlier attempt may have left other values.
+        let mut set = queue_settings::suspended();
+        set.retain(|key, value| created.settings.get(key) != Some(&*value));
+        if !set.is_empty() {
+            session.with_timeout(context, admin.update_queue(name, set, [])).await?;
         }
         for (number, progress) in partitions().filter(|(_, it)| it.end_offset > it.start_offset) {
             let seek = admin.seek_queue(name, Some(number), Start::Offset(progress.end_offset));
@@ -133,10 +157,6 @@ impl Restorer<'_> {
                 session.with_timeout(context, admin.retry_messages(name, selection)).await?;
             }
         }
-        // Besides `paused`, the configuration of a share group may have replaced saved settings.
-        let mut set = saved.config.clone();
-        set.retain(|key, value| key == PAUSED || created.overrides.get(key) != Some(&*value));
-        let unset = (!set.contains_key(PAUSED)).then(|| PAUSED.to_owned());
-        session.with_timeout(context, admin.update_queue(name, set, unset)).await.map(drop)
+        Ok(())
     }
 }

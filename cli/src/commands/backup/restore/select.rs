@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::queue_settings::{fit_unfinished, rename_dead_letter_topics};
 use crate::args::Restore;
 use crate::backup::directory::BackupDir;
 use crate::backup::manifest::{Run, SavedOffset, SavedQueue, TopicCopy};
@@ -56,8 +57,14 @@ pub(super) fn select(
             for number in backup_dir.runs().rev() {
                 match backup_dir.load(number) {
                     Ok(run) => {
-                        has_full_run |= run.selection.is_empty();
+                        let (is_full, newer) = (run.selection.is_empty(), selection.topics.len());
                         selection.add(run);
+                        if !has_full_run && (1..selection.topics.len()).contains(&newer) {
+                            warn(format!(
+                                "the topics from run {number} may lack the results of what was consumed in later runs; --run restores a single run"
+                            ));
+                        }
+                        has_full_run |= is_full;
                     }
                     Err(damage) if has_full_run || selection.has_all_named_topics() => {
                         warn(format!("{damage}; topics that only this run has are not restored"));
@@ -83,6 +90,7 @@ pub(super) fn select(
         let message = format!("'{}' and '{}' would both be named '{}'", a.source, b.source, a.name);
         return Err(Failure::usage(message).hint("restore them separately, with --topics or --run"));
     }
+    rename_dead_letter_topics(&mut topics);
     Ok(topics)
 }
 
@@ -93,6 +101,7 @@ impl Selection<'_> {
     }
 
     fn add(&mut self, run: Run) {
+        let warnings = run.warnings();
         let mut offsets: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for (group, saved) in run.groups {
             for offset in
@@ -131,14 +140,18 @@ impl Selection<'_> {
                 }
             }
             let offsets = offsets.remove(&source).unwrap_or_default();
-            let queues = run.queues.iter().filter(|(queue, saved)| {
-                saved.topic == source && !matches_any(&self.arguments.skip_queues, queue)
-            });
-            let queues = queues.map(|(queue, saved)| SelectedQueue {
+            let queues = run.queues.iter().filter(|(_, saved)| saved.topic == source);
+            let (skipped, queues): (Vec<_>, Vec<_>) =
+                queues.partition(|(queue, _)| matches_any(&self.arguments.skip_queues, queue));
+            let queues = queues.into_iter().map(|(queue, saved)| SelectedQueue {
                 name: queue_name(queue, &source, &name),
                 saved: saved.clone(),
             });
-            let queues = queues.collect();
+            let mut queues: Vec<_> = queues.collect();
+            if !skipped.is_empty() {
+                queues.iter_mut().for_each(SelectedQueue::hold_back_retention);
+            }
+            fit_unfinished(&mut queues);
             self.topics.push(SelectedTopic {
                 source,
                 name,
@@ -148,8 +161,8 @@ impl Selection<'_> {
                 queues,
             });
         }
-        if self.topics.len() > selected_before && !run.missing.is_empty() {
-            warn(format!("run {} is incomplete; it lacks {}", run.number, run.missing.join("; ")));
+        if self.topics.len() > selected_before {
+            warnings.iter().for_each(warn);
         }
     }
 }

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use highwater_client::LARGE_RECORD_BYTES_MAX;
+
 use super::partition::Contents;
 use super::select::SelectedTopic;
 use crate::backup::manifest::is_compacted;
@@ -22,6 +24,15 @@ const UNLIMITED: &str = "-1";
 /// The settings that [`while_restoring`] may change.
 pub(super) const SUSPENDED: [&str; 6] =
     [POLICY, COMPACTION_LAG, MAX_COMPACTION_LAG, RETENTION_MS, RETENTION_BYTES, SCHEMA_VALIDATION];
+const MESSAGE_BYTES: &str = "max.message.bytes";
+/// The further settings that [`accept_any_schedule`] may change.
+pub(super) const EVENT_LIMITS: [&str; 4] = [
+    MESSAGE_BYTES,
+    "message.timestamp.before.max.ms",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.difference.max.ms",
+];
+const IN_SYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// A marker is stored as `min.compaction.lag.ms`: this base (285 million years) plus a 32-bit
 /// fingerprint.
@@ -70,6 +81,20 @@ pub(super) fn while_restoring(config: &Config, marker: Marker) -> Config {
     config
 }
 
+/// Lifts the rules for new events, which may have changed since a schedule was created.
+pub(super) fn accept_any_schedule(config: &mut Config) {
+    config.retain(|key, _| !EVENT_LIMITS.contains(&key.as_str()));
+    config.insert(MESSAGE_BYTES.to_owned(), LARGE_RECORD_BYTES_MAX.to_string());
+    // A compacted topic requires keys.
+    config.insert(POLICY.to_owned(), "delete".to_owned());
+}
+
+/// Removes a `min.insync.replicas` that brokers reject for so few replicas, and returns it.
+pub(super) fn fit_to_replicas(config: &mut Config, replicas: u32) -> Option<(String, String)> {
+    let required: u32 = config.get(IN_SYNC_REPLICAS)?.parse().ok()?;
+    (required > (replicas / 2 + 1).max(2)).then(|| config.remove_entry(IN_SYNC_REPLICAS))?
+}
+
 /// Turns off each retention setting that would immediately delete restored records, unless it is
 /// among the `overrides`. Returns those settings with their saved values.
 pub(super) fn hold_back_retention(
@@ -107,6 +132,15 @@ mod tests {
 
     fn config(pairs: &[(&str, &str)]) -> Config {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn in_sync_minimum_is_dropped_only_if_the_replicas_cannot_meet_it() {
+        for (required, replicas, is_kept) in [("3", 5, true), ("3", 3, false), ("2", 1, true)] {
+            let mut config = config(&[(IN_SYNC_REPLICAS, required)]);
+            fit_to_replicas(&mut config, replicas);
+            assert_eq!(config.contains_key(IN_SYNC_REPLICAS), is_kept);
+        }
     }
 
     #[test]

@@ -1,0 +1,240 @@
+//! Restores schedules, with their topics or alone (`--only-schedules`).
+
+use std::collections::HashMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use highwater_client::{NewSchedule, PublishTime, ScheduleFilter, ScheduleState, reason};
+use serde::Serialize;
+
+use super::Restorer;
+use super::select::SelectedTopic;
+use crate::backup::data::PartitionBatches;
+use crate::commands::backup::{count, report, warn};
+use crate::commands::schedule::PAGE_SCHEDULES;
+use crate::env;
+use crate::failure::{Exit, Failure};
+
+/// The maximum size of a schedule's ID.
+const ID_BYTES_MAX: usize = 256;
+
+/// What becomes of the saved schedules.
+#[derive(Default, Serialize)]
+pub(super) struct ScheduleCounts {
+    restored: usize,
+    /// Pending in the cluster, and left as they are.
+    existing: usize,
+    /// Left out because their time has passed.
+    overdue: usize,
+    /// Not accepted by their topic.
+    rejected: usize,
+}
+
+#[derive(Serialize)]
+struct SchedulesReport {
+    dry_run: bool,
+    schedules: ScheduleCounts,
+}
+
+impl ScheduleCounts {
+    pub(super) fn check_none_rejected(&self) -> Result<(), Failure> {
+        match self.rejected {
+            0 => Ok(()),
+            rejected => {
+                Err(Failure::error(format!("cannot restore {}", count(rejected, "schedule"))))
+            }
+        }
+    }
+}
+
+impl Restorer<'_> {
+    pub(super) async fn restore_only_schedules(
+        &self,
+        topics: &[SelectedTopic],
+    ) -> Result<(), Failure> {
+        let Self { session, admin, arguments } = self;
+        let topics = with_schedules(topics.iter());
+        let listed = session.with_timeout("listing topics", admin.list_topics_at_leader()).await?;
+        if let Some(absent) =
+            topics.iter().find(|topic| listed.iter().all(|it| it.name != topic.name))
+        {
+            let message = format!("nothing was restored: topic '{}' does not exist", absent.name);
+            return Err(Failure::new(Exit::NotFound, message)
+                .hint("restore it without --only-schedules, or select the others with --topics"));
+        }
+        self.check_schedules(&topics).await.map_err(|it| it.context("nothing was restored"))?;
+        let schedules = self.restore_schedules(&topics).await?;
+        if schedules.overdue > 0 {
+            let overdue = count(schedules.overdue, "overdue schedule");
+            warn(format!(
+                "left out {overdue}, which may have been published; see --include-overdue"
+            ));
+        }
+        let verb = if arguments.dry_run { "would restore" } else { "restored" };
+        let (restored, existing) = (count(schedules.restored, "schedule"), schedules.existing);
+        let summary = format!("{verb} {restored}; {existing} already present");
+        let outcome = schedules.check_none_rejected();
+        report(
+            session,
+            arguments.out,
+            &SchedulesReport { dry_run: arguments.dry_run, schedules },
+            &summary,
+        )?;
+        outcome.map_err(|it| it.hint("change the topics' settings, and repeat the command"))
+    }
+
+    /// Checks that the caller may create the schedules, and that no other topic uses their IDs.
+    pub(super) async fn check_schedules(&self, topics: &[&SelectedTopic]) -> Result<(), Failure> {
+        if topics.is_empty() {
+            return Ok(());
+        }
+        self.require(topics.iter().map(|topic| format!("publish topic {}", topic.name))).await?;
+        let mut owners =
+            self.schedule_topics(ScheduleFilter::default(), ScheduleState::LISTED).await?;
+        for topic in topics {
+            for batch in self.saved_schedules(topic) {
+                for id in batch?.into_iter().filter_map(|schedule| schedule.id) {
+                    let owner = owners.entry(id.clone()).or_insert_with(|| topic.name.clone());
+                    if *owner != topic.name {
+                        let (id, name) = (id.escape_debug(), &topic.name);
+                        let message = format!("'{name}' and '{owner}' both have a schedule '{id}'");
+                        return Err(Failure::error(message)
+                            .hint("cancel the existing schedule, or restore with --as"));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates the saved schedules that are not pending yet. A dry run only counts them.
+    pub(super) async fn restore_schedules(
+        &self,
+        topics: &[&SelectedTopic],
+    ) -> Result<ScheduleCounts, Failure> {
+        let (session, arguments, mut counts) =
+            (self.session, self.arguments, ScheduleCounts::default());
+        if topics.is_empty() {
+            return Ok(counts);
+        }
+        // A list with records omits the schedules of deleted topics, which must be replaced.
+        let states = [ScheduleState::Scheduled, ScheduleState::Publishing];
+        let pending =
+            self.schedule_topics(ScheduleFilter::default().with_records(), &states).await?;
+        let now = UNIX_EPOCH + Duration::from_millis(env::wall_ms().try_into().unwrap_or(0));
+        let skips_overdue = arguments.only_schedules && !arguments.include_overdue;
+        let client = session.connect().await?;
+        for topic in topics {
+            let producer = client.producer(&topic.name).delivery_timeout(session.timeout).build();
+            let context = format!("restoring the schedules of '{}'", topic.name);
+            for batch in self.saved_schedules(topic) {
+                let mut schedules = Vec::new();
+                for schedule in batch? {
+                    match (&schedule.id, schedule.time) {
+                        (Some(id), _) if pending.get(id) == Some(&topic.name) => {
+                            counts.existing += 1
+                        }
+                        (_, PublishTime::At(at)) if skips_overdue && at <= now => {
+                            counts.overdue += 1
+                        }
+                        _ => schedules.push(schedule),
+                    }
+                }
+                if arguments.dry_run {
+                    counts.restored += schedules.len();
+                    continue;
+                }
+                // A batch is at most one page of a list, which fits into one request. One invalid
+                // event fails a request, which is then halved.
+                let mut requests = vec![&schedules[..]];
+                while let Some(request) = requests.pop() {
+                    let created = async {
+                        match producer.schedule_all(request.to_vec()).await {
+                            Err(error) if is_rejection(error.reason()) => Ok(Some(error)),
+                            created => created.map(|_| None),
+                        }
+                    };
+                    match (session.with_timeout(&context, created).await?, request) {
+                        (None, _) => counts.restored += request.len(),
+                        (Some(error), [NewSchedule { id, .. }]) => {
+                            let id = id.as_deref().unwrap_or_default().escape_debug();
+                            warn(format!("'{}' rejects schedule '{id}': {error}", topic.name));
+                            counts.rejected += 1;
+                        }
+                        (Some(_), _) => requests.extend(request.rchunks(request.len().div_ceil(2))),
+                    }
+                }
+            }
+        }
+        Ok(counts)
+    }
+
+    /// Returns the topics of the cluster's schedules in these states, by schedule ID.
+    async fn schedule_topics(
+        &self,
+        filter: ScheduleFilter,
+        states: &[ScheduleState],
+    ) -> Result<HashMap<String, String>, Failure> {
+        let (mut topics, mut next) = (HashMap::new(), Some(filter.page_size(PAGE_SCHEDULES)));
+        while let Some(filter) = next {
+            let page = self.admin.list_schedules(filter);
+            let page = self.session.with_timeout("listing schedules", page).await?;
+            let listed = page.schedules.iter().filter(|it| states.contains(&it.state()));
+            topics.extend(listed.map(|it| (it.id().to_owned(), it.topic().to_owned())));
+            next = page.next;
+        }
+        Ok(topics)
+    }
+
+    /// Reads a topic's schedules in batches, with the IDs that they get in the cluster.
+    fn saved_schedules<'a>(
+        &'a self,
+        topic: &'a SelectedTopic,
+    ) -> impl Iterator<Item = Result<Vec<NewSchedule>, Failure>> {
+        let mut batches =
+            PartitionBatches::new(&self.arguments.backup_dir, &topic.copy.schedules, 0);
+        std::iter::from_fn(move || batches.next_batch().transpose()).map(move |batch| {
+            let mut schedules = batch?.to_schedules().map_err(Failure::error)?;
+            if topic.name != topic.source {
+                for NewSchedule { id, .. } in &mut schedules {
+                    *id = id.as_deref().map(|id| renamed(id, &topic.name));
+                }
+            }
+            Ok(schedules)
+        })
+    }
+}
+
+/// Returns those of `topics` that have schedules.
+pub(super) fn with_schedules<'a>(
+    topics: impl Iterator<Item = &'a SelectedTopic>,
+) -> Vec<&'a SelectedTopic> {
+    topics.filter(|topic| !topic.copy.schedules.is_empty()).collect()
+}
+
+/// Whether an error is caused by a single schedule of a request.
+fn is_rejection(cause: &str) -> bool {
+    [reason::INVALID_BATCH, reason::TOO_LARGE, reason::UNKNOWN_PARTITION].contains(&cause)
+}
+
+/// Returns a schedule's ID in a topic that is restored under another name, while the original
+/// schedule may still exist.
+fn renamed(id: &str, topic: &str) -> String {
+    let renamed = format!("{id}~{topic}");
+    if renamed.len() <= ID_BYTES_MAX {
+        return renamed;
+    }
+    let suffix = format!("~{:08x}", crc32fast::hash(renamed.as_bytes()));
+    format!("{}{suffix}", &renamed[..renamed.floor_char_boundary(ID_BYTES_MAX - suffix.len())])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn renamed_ids_stay_distinct_and_within_the_limit() {
+        assert_eq!(renamed("order-7", "copy"), "order-7~copy");
+        let [a, b] = ["a", "b"].map(|last| renamed(&("é".repeat(127) + last), "copy"));
+        assert!(a != b && a.len() <= ID_BYTES_MAX);
+    }
+}

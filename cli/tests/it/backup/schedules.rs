@@ -1,0 +1,66 @@
+//! Schedules in restores.
+
+use serde_json::json;
+
+use super::{assert_exit, backup_path, topic_names};
+use crate::cluster::Cluster;
+
+fn schedule(cluster: &Cluster, topic: &str, id: &str, value: &str) {
+    let arguments = ["produce", topic, "--delay", "1h", "--id", id];
+    assert_exit(&cluster.produce(&arguments, value.as_bytes()), 0, "");
+}
+
+/// Starts a broker whose topic "later" has the schedules "large" and "small".
+fn start() -> Cluster {
+    let cluster = Cluster::start_with(|config| config.schedules.partitions = 1);
+    cluster.run_ok(&["topic", "create", "later"]);
+    schedule(&cluster, "later", "large", &"x".repeat(5_000));
+    schedule(&cluster, "later", "small", "x");
+    cluster
+}
+
+#[test]
+fn schedules_are_restored_although_their_topic_now_rejects_them() {
+    let cluster = start();
+    let path = &backup_path(&cluster);
+    let stricter = ["-c", "max.message.bytes=1000", "-c", "cleanup.policy=compact"];
+    cluster.run_ok(&[&["topic", "alter", "later", "--yes"], &stricter[..]].concat());
+    cluster.run_ok(&["backup", "create", path]);
+
+    let target = Cluster::start();
+    target.run_ok(&["backup", "restore", path]);
+    assert_eq!(target.run_ok(&["export"]), cluster.run_ok(&["export"]));
+    for id in ["large", "small"] {
+        target.run_ok(&["schedule", "cancel", id]);
+    }
+}
+
+#[test]
+fn id_of_another_topics_schedule_stops_a_restore_before_it_begins() {
+    let (cluster, target) = (start(), Cluster::start());
+    let path = &backup_path(&cluster);
+    cluster.run_ok(&["backup", "create", path]);
+    target.run_ok(&["topic", "create", "other"]);
+    schedule(&target, "other", "small", "x");
+    assert_exit(&target.cli(&["backup", "restore", path]), 1, "both have a schedule 'small'");
+    assert_eq!(topic_names(&target), ["other"]);
+}
+
+#[test]
+fn only_schedules_adds_the_missing_ones_to_existing_topics() {
+    let cluster = start();
+    let path = &backup_path(&cluster);
+    cluster.run_ok(&["backup", "create", path]);
+    for id in ["large", "small"] {
+        cluster.run_ok(&["schedule", "cancel", id]);
+    }
+    let arguments = ["backup", "restore", path, "--only-schedules"];
+    let restore = |more: &[&str]| cluster.cli(&[&arguments, more].concat());
+    assert_exit(&restore(&["--as", "absent"]), 3, "'absent' does not exist");
+    assert_exit(&restore(&["--dry-run"]), 0, "would restore 2 schedules");
+    cluster.run_ok(&["topic", "alter", "later", "-c", "max.message.bytes=1000"]);
+    assert_exit(&restore(&[]), 1, "rejects schedule 'large'");
+    cluster.run_ok(&["topic", "alter", "later", "--unset", "max.message.bytes"]);
+    let counts = json!({"restored": 1, "existing": 1, "overdue": 0, "rejected": 0});
+    assert_eq!(cluster.json(&[&arguments[..], &["-o", "json"]].concat())["schedules"], counts);
+}

@@ -30,6 +30,7 @@ mod response_memory;
 mod schedules;
 mod schemas;
 mod serve;
+mod silence;
 mod status;
 mod subscribe;
 mod topics;

@@ -18,6 +18,7 @@ use tonic::service::Routes;
 
 use super::calls::{CallHandler, Calls};
 use super::listener_context::deadline;
+use super::silence::{SilenceTimer, TimedSocket};
 use super::{
     FRAME_BYTES_MAX, HEADER_BYTES_MAX, Http2Limits, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
 };
@@ -77,8 +78,12 @@ fn serve_one(
     handler: CallHandler,
     shutdown: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + use<> {
-    let call =
-        move |request: Request<Incoming>| call_with_deadline(&handler, request.map(Body::new));
+    let timer = SilenceTimer::default();
+    let socket = TimedSocket { socket, timer: timer.clone() };
+    let call = move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(timer.clone());
+        call_with_deadline(&handler, request.map(Body::new))
+    };
     run_http(http2.serve_connection(TokioIo::new(socket), service_fn(call)), shutdown)
 }
 

@@ -13,6 +13,7 @@ use v1::work_response::Message as Response;
 use super::calls::ResponseStream;
 use super::guard::with_client_info;
 use super::listener_context::{ListenerContext, deadline, expired, permissions_changed};
+use super::silence::SilenceTimer;
 use super::{caller_of, response_memory, wait_until_set};
 use crate::access::Principal;
 use crate::budget::Reservation;
@@ -31,13 +32,27 @@ pub(super) async fn serve(
     let (outbound, responses) = mpsc::channel(QUEUED_MAX);
     let guard = context.metrics.stream_opened("work");
     let tasks = context.tasks.clone();
+    let silence = request.extensions().get::<SilenceTimer>().cloned().unwrap_or_default();
+    silence.start(&context.clock);
     let client = Client { context, outbound };
     tasks.spawn(async move {
         let _guard = guard;
         let mut stopping = client.context.watch_stopping();
+        let work = async {
+            let mut session = None;
+            let outcome = tokio::select! {
+                // The connection dropped the receiver, so the client has disconnected.
+                () = client.outbound.closed() => Ok(()),
+                outcome = client.run(caller.clone(), request.into_inner(), &mut session) => outcome,
+            };
+            if let Some(session) = &mut session
+                && silence.is_silent()
+            {
+                session.keep_locks_on_end();
+            }
+            outcome
+        };
         let outcome = tokio::select! {
-            // The connection dropped the receiver, so the client has disconnected.
-            () = client.outbound.closed() => Ok(()),
             () = expired(time_left) => {
                 Err(Status::deadline_exceeded("the stream's deadline has passed"))
             }
@@ -45,7 +60,7 @@ pub(super) async fn serve(
             () = wait_until_set(&mut stopping) => {
                 Err(client.status(BrokerError::NotReady { why: "the node is stopping".into() }))
             }
-            outcome = client.run(caller.clone(), request.into_inner()) => outcome,
+            outcome = work => outcome,
         };
         if let Err(status) = outcome {
             // This fails only if the client has disconnected.
@@ -73,10 +88,12 @@ struct Client {
 }
 
 impl Client {
+    /// Serves the stream. Its session is stored in `slot`, so that it outlives a cancellation.
     async fn run(
         &self,
         caller: Principal,
         mut inbound: Streaming<v1::WorkRequest>,
+        slot: &mut Option<WorkSession>,
     ) -> Result<(), Status> {
         let open = match inbound.message().await? {
             Some(v1::WorkRequest { message: Some(Request::Open(open)) }) => open,
@@ -85,9 +102,9 @@ impl Client {
         };
         let caller = with_client_info(caller, open.client.as_ref());
         let session = Arc::clone(self.context.shared()).open_work_session(caller, &open).await;
-        let mut session = session.map_err(|error| self.status(error))?;
+        let session = slot.insert(session.map_err(|error| self.status(error))?);
         loop {
-            self.send_events(&mut session).await?;
+            self.send_events(session).await?;
             let has_capacity = session.has_capacity();
             let outcome = tokio::select! {
                 // Steps come first, so that a pull is attempted before the next one ends it.
@@ -106,7 +123,7 @@ impl Client {
             outcome.map_err(|error| self.status(error))?;
         }
         session.finish().await;
-        self.send_events(&mut session).await
+        self.send_events(session).await
     }
 
     async fn send_events(&self, session: &mut WorkSession) -> Result<(), Status> {

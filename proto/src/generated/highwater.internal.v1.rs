@@ -2446,6 +2446,10 @@ pub struct ReassignPartition {
     /// The partition's expected reassignment count. A command based on stale metadata is rejected.
     #[prost(uint64, tag = "4")]
     pub reassignments: u64,
+    /// The number of replicas that the partition should have from now on, which may exceed the number
+    /// of `node_ids`; 0 leaves it unchanged.
+    #[prost(uint32, tag = "5")]
+    pub desired_replicas: u32,
 }
 /// Completes a reassignment after the partition's leader has seen the membership reach the target.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2559,6 +2563,9 @@ pub struct MetadataImage {
         ::prost::alloc::string::String,
         u64,
     >,
+    /// The values of `ReassignPartition.desired_replicas` that still apply, by Raft group.
+    #[prost(btree_map = "uint64, uint32", tag = "41")]
+    pub desired_replicas: ::prost::alloc::collections::BTreeMap<u64, u32>,
     /// Queues, by name. Empty below feature level 6.
     #[prost(message, repeated, tag = "70")]
     pub queues: ::prost::alloc::vec::Vec<QueueImage>,

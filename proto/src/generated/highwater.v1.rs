@@ -2767,7 +2767,8 @@ pub mod queue_service_client {
         /// stream to every node that leads a partition of the topic.
         ///
         /// If the stream ends without WorkClose, the worker's locks are kept for 2 s. After that, each
-        /// counts as a failed delivery unless the worker has reconnected and extended it.
+        /// counts as a failed delivery unless the worker has reconnected and extended it. If the worker
+        /// only stops responding, its locks last until they expire.
         pub async fn work(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
@@ -3036,7 +3037,8 @@ pub mod queue_service_server {
         /// stream to every node that leads a partition of the topic.
         ///
         /// If the stream ends without WorkClose, the worker's locks are kept for 2 s. After that, each
-        /// counts as a failed delivery unless the worker has reconnected and extended it.
+        /// counts as a failed delivery unless the worker has reconnected and extended it. If the worker
+        /// only stops responding, its locks last until they expire.
         async fn work(
             &self,
             request: tonic::Request<tonic::Streaming<super::WorkRequest>>,

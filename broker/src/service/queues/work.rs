@@ -96,7 +96,8 @@ pub(crate) struct WorkSession {
     pending_receipts: usize,
     events: VecDeque<WorkEvent>,
     last_event_at: Duration,
-    disconnect: Disconnect,
+    /// What the end of the session does to the locks; `None` leaves them to expire.
+    disconnect: Option<Disconnect>,
 }
 
 impl Service {
@@ -128,7 +129,7 @@ impl Service {
             pending_receipts: 0,
             events: VecDeque::new(),
             last_event_at: self.clock.monotonic(),
-            disconnect: Disconnect::Broken,
+            disconnect: Some(Disconnect::Broken),
             service: self,
             principal,
             queue,
@@ -192,7 +193,13 @@ impl WorkSession {
 
     /// Makes the end of the session release the worker's messages without counting a failure.
     pub(crate) fn release_on_end(&mut self) {
-        self.disconnect = Disconnect::Clean;
+        self.disconnect = Some(Disconnect::Clean);
+    }
+
+    /// Lets the locks outlast the session, because a worker that is paused or cut off may still be
+    /// handling its messages.
+    pub(crate) fn keep_locks_on_end(&mut self) {
+        self.disconnect.take_if(|how| *how == Disconnect::Broken);
     }
 
     /// Completes the pending requests.
@@ -363,7 +370,9 @@ impl WorkSession {
 
 impl Drop for WorkSession {
     fn drop(&mut self) {
-        self.service.queues.disconnect(self.queue.id, &self.worker, self.disconnect);
+        if let Some(how) = self.disconnect {
+            self.service.queues.disconnect(self.queue.id, &self.worker, how);
+        }
         self.service.queue_workers.remove(self.queue.id, self.stream_id);
     }
 }

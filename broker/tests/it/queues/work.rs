@@ -1,6 +1,8 @@
 //! The Work stream: pulls, announcements, and what happens to locks when it ends.
 
 use highwater_proto::v1::{QueuePartitionState, SettleAction};
+use tokio::io::{copy, copy_bidirectional, sink};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::client::*;
 use super::start;
@@ -52,6 +54,38 @@ async fn clean_shutdown_counts_no_failure_but_a_cancelled_stream_does() {
     assert_eq!(delivered(&failing.take(2).await), ["held 1"]);
     drop(failing);
     assert_eq!(delivered(&queue.work(3).await.unwrap().take(2).await), ["held 2"]);
+}
+
+/// Takes a message through a proxy, and returns the proxy's sockets to the worker and the broker.
+async fn take_and_pause(broker: &TestBroker, worker_id: u64) -> (Worker, TcpStream, TcpStream) {
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let queue = Queue::new(&Clients::connect(proxy.local_addr().unwrap()));
+    let mut upstream = TcpStream::connect(broker.broker.client_addr()).await.unwrap();
+    let mut downstream = None;
+    let relay = async {
+        copy_bidirectional(downstream.insert(proxy.accept().await.unwrap().0), &mut upstream).await
+    };
+    let take = async {
+        let mut worker = queue.work(worker_id).await.unwrap();
+        worker.take(1).await;
+        worker
+    };
+    let worker = tokio::select! {
+        ended = relay => panic!("the connection ended: {ended:?}"),
+        worker = take => worker,
+    };
+    (worker, downstream.unwrap(), upstream)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn paused_worker_keeps_its_lock_but_one_that_disconnects_does_not() {
+    let (broker, clients, queue) = start(1, &[("lock", "10m")]).await;
+    clients.publish(TOPIC, 0, &["paused", "crashed"]).await;
+    let (_worker, _downstream, mut upstream) = take_and_pause(&broker, 1).await;
+    soon("the keepalive timeout", copy(&mut upstream, &mut sink())).await.unwrap();
+    drop(take_and_pause(&broker, 2).await);
+    // The first message would have returned before the second.
+    assert_eq!(delivered(&queue.work(3).await.unwrap().take(2).await), ["crashed 2"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,106 @@
+//! Distinguishes a client that closed its connection from one that stopped responding.
+//!
+//! hyper ends a connection's streams in the same way in both cases, so the socket's reads are
+//! observed instead.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::KEEPALIVE_TIMEOUT;
+use crate::env::Clock;
+use crate::net::Socket;
+
+/// The time of a connection's last input: data, its end, or an error. It is in each request's
+/// extensions, and reads no clock until it is started.
+#[derive(Clone, Default)]
+pub(super) struct SilenceTimer(Arc<OnceLock<Started>>);
+
+struct Started {
+    clock: Arc<dyn Clock>,
+    last_input_at: Mutex<Duration>,
+}
+
+impl SilenceTimer {
+    pub(super) fn start(&self, clock: &Arc<dyn Clock>) {
+        self.0.get_or_init(|| Started {
+            clock: Arc::clone(clock),
+            last_input_at: Mutex::new(clock.monotonic()),
+        });
+    }
+
+    /// Whether the client has been silent for too long to have caused what just happened.
+    pub(super) fn is_silent(&self) -> bool {
+        self.0.get().is_some_and(|Started { clock, last_input_at }| {
+            clock.monotonic().saturating_sub(*last_input_at.lock()) > KEEPALIVE_TIMEOUT / 2
+        })
+    }
+
+    fn reset(&self) {
+        if let Some(Started { clock, last_input_at }) = self.0.get() {
+            *last_input_at.lock() = clock.monotonic();
+        }
+    }
+
+    /// A write can be the first to notice that the client has closed the connection.
+    fn reset_on_error<T>(&self, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        written.map(|result| result.inspect_err(|_| self.reset()))
+    }
+}
+
+/// A socket that resets a [`SilenceTimer`].
+pub(super) struct TimedSocket {
+    pub(super) socket: Socket,
+    pub(super) timer: SilenceTimer,
+}
+
+impl AsyncRead for TimedSocket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let Self { socket, timer } = self.get_mut();
+        let read = ready!(Pin::new(socket).poll_read(context, buffer));
+        timer.reset();
+        Poll::Ready(read)
+    }
+}
+
+impl AsyncWrite for TimedSocket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let Self { socket, timer } = self.get_mut();
+        timer.reset_on_error(Pin::new(socket).poll_write(context, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let Self { socket, timer } = self.get_mut();
+        timer.reset_on_error(Pin::new(socket).poll_write_vectored(context, parts))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Self { socket, timer } = self.get_mut();
+        timer.reset_on_error(Pin::new(socket).poll_flush(context))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}

@@ -22,6 +22,7 @@ use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::join::join_all;
 use crate::net::{ByteBudget, InFlight};
+use crate::replica::CONDITIONS_LEVEL;
 use crate::traces;
 
 /// The permission to publish one request to a topic. It is obtained before the request's body is
@@ -42,6 +43,11 @@ pub(crate) struct Published {
 }
 
 impl PublishPermit<'_> {
+    /// Whether the cluster is known to be at a feature level without conditional publishing.
+    pub(crate) fn predates_conditions(&self) -> bool {
+        self.service.node.shared_member_view().is_ok_and(|it| it.feature_level < CONDITIONS_LEVEL)
+    }
+
     /// Returns the topic's `max.message.bytes`, or `None` if the topic does not exist yet.
     pub(crate) fn record_bytes_max(&self) -> Option<usize> {
         let topic = self.service.node.topic(self.topic, "").ok()?;

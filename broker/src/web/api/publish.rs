@@ -38,11 +38,12 @@ pub(super) async fn publish(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let body = EncodedBody::new(&head.headers, body)?;
     let permit = web.service.begin_publish(&caller.principal, &topic, body.bytes()).await?;
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
     let partition = parameters.number("partition")?;
+    let warning = conditions::remove_unsupported_key(&mut head.headers, &permit);
     let conditions = conditions::read(&head.headers, &parameters)?;
     let deferral =
         Deferral::read(&topic, &parameters, conditions.as_ref(), web.service.clock.wall_ms())?;
@@ -51,18 +52,19 @@ pub(super) async fn publish(
     if let Some(deferral) = deferral {
         return deferral.schedule(permit, partition, records).await;
     }
-    match records {
+    let response = match records {
         Records::One(record) => {
             let records = vec![(partition, record)];
             let published = permit.publish_if(&caller.in_flight, records, conditions).await;
             let Published { positions, is_duplicate } = published.map_err(|it| it.error)?;
-            Ok(created(positions.into_iter().next().map(PublishedView::from), is_duplicate))
+            created(positions.into_iter().next().map(PublishedView::from), is_duplicate)
         }
         Records::Several(records) => {
             let records = records.into_iter().map(|record| (partition, record));
-            publish_each(permit, &caller, records.collect(), conditions, body.bytes.len()).await
+            publish_each(permit, &caller, records.collect(), conditions, body.bytes.len()).await?
         }
-    }
+    };
+    Ok((warning, response).into_response())
 }
 
 /// Publishes the plain events in a JSON array or in NDJSON. The parameters `key` and `partition`
@@ -73,12 +75,13 @@ pub(super) async fn publish_batch(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let body = EncodedBody::new(&head.headers, body)?;
     // The quota is charged for the records, whose size does not follow from the body's.
     let permit = web.service.begin_publish(&caller.principal, &topic, None).await?;
     let parameters = Parameters::read(query(&head.uri), &BATCH_PARAMETERS)?;
     let default_partition = parameters.number("partition")?;
+    let warning = conditions::remove_unsupported_key(&mut head.headers, &permit);
     let conditions = conditions::read(&head.headers, &parameters)?;
     let deferral =
         Deferral::read(&topic, &parameters, conditions.as_ref(), web.service.clock.wall_ms())?;
@@ -100,7 +103,8 @@ pub(super) async fn publish_batch(
     if let Some(deferral) = deferral {
         return deferral.schedule_each(permit, records).await;
     }
-    publish_each(permit, &caller, records, conditions, body.bytes.len()).await
+    let response = publish_each(permit, &caller, records, conditions, body.bytes.len()).await?;
+    Ok((warning, response).into_response())
 }
 
 async fn publish_each(

@@ -12,6 +12,7 @@ use tonic::Status;
 
 use super::nodes::*;
 use crate::harness::*;
+use crate::web::send_request;
 
 const TOPIC: &str = "orders";
 
@@ -183,6 +184,28 @@ async fn any_node_serves_conditions_once_all_are_upgraded() {
         }
         assert_eq!(produce(request(valid.clone())).await.unwrap().acks[0].base_offset, offset);
         assert!(produce(request(valid)).await.unwrap().acks[0].duplicate);
+    }
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn http_publish_with_an_idempotency_key_is_accepted_and_marked_below_level_6() {
+    let mut nodes = Nodes::prepare(|config| config.web.listen = Some("127.0.0.1:0".into()));
+    nodes.set_level(2, 5);
+    nodes.run_all().await;
+    create_in_small_segments(&nodes, 1).await;
+    let web = nodes.broker(0).web_addr().unwrap();
+    let head = "host: localhost\r\ncontent-type: application/json\r\nidempotency-key: a\r\n";
+    for (route, code) in [
+        ("events", 201),
+        ("batch", 201),
+        ("events?expected_offset=2", 503),
+        ("events?delay=1h", 503),
+    ] {
+        let path = format!("/v1/topics/{TOPIC}/{route}");
+        let response = send_request(web, "POST", &path, head, r#"[{"value": 1}]"#).await;
+        let is_marked = response.header("idempotency-key-ignored").is_some();
+        assert_eq!((response.code, is_marked), (code, code == 201), "{response:?}");
     }
     nodes.stop_all().await;
 }

@@ -371,6 +371,7 @@ pub(super) const KEYS: &[Key] = &[
     number!("groups.groups", groups.groups, 1..=1_000_000),
     number!("groups.members", groups.members, 1..=10_000),
     number!("schedules.partitions", schedules.partitions, 1..=1_000),
+    switch!("schedules.paused", schedules.paused),
     number!("transactions.partitions", transactions.partitions, 1..=1_000),
     number!("transactions.timeout_ms_max", transactions.timeout_ms_max, 1_000..=2_147_483_647),
     number!(

@@ -6,10 +6,12 @@
 pub struct SchedulesSection {
     /// The number of partitions with which the internal topic is created.
     pub partitions: u32,
+    /// Whether this node publishes no schedules. They can still be created, listed and cancelled.
+    pub paused: bool,
 }
 
 impl Default for SchedulesSection {
     fn default() -> Self {
-        Self { partitions: 16 }
+        Self { partitions: 16, paused: false }
     }
 }

@@ -69,6 +69,8 @@ pub(super) struct Output {
 /// Invariant: every pending timer below `routed_until` is in `waiting` or `publishing`.
 pub(super) struct Machine {
     limits: Limits,
+    /// Whether no schedule is routed. Intents that are already stored are still published.
+    pub(super) is_paused: bool,
     store: Store,
     relay: Relay<Timer>,
     producer: Option<ScheduleProducerRecord>,
@@ -100,6 +102,7 @@ impl Machine {
     pub(super) fn new(limits: Limits, log: Box<dyn Log>, recovery_epoch: u64) -> Self {
         Self {
             limits,
+            is_paused: false,
             store: Store::new(log),
             relay: Relay::default(),
             producer: None,

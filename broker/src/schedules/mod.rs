@@ -63,6 +63,14 @@ impl Context {
     }
 }
 
+/// The settings of a node's coordinators.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ScheduleOptions {
+    pub(crate) partitions: u32,
+    pub(crate) replication_factor: u32,
+    pub(crate) is_paused: bool,
+}
+
 /// The schedules of the cluster, as this node reaches them.
 pub(crate) struct Schedules {
     context: Arc<Context>,
@@ -77,8 +85,7 @@ impl Schedules {
         clock: Arc<dyn Clock>,
         tasks: Tasks,
         metrics: Arc<Metrics>,
-        partitions: u32,
-        replication_factor: u32,
+        ScheduleOptions { partitions, replication_factor, is_paused }: ScheduleOptions,
     ) -> Self {
         let context = Arc::new(Context {
             sender: RelaySender::new(node.clone(), Arc::clone(&calls), Arc::clone(&metrics)),
@@ -90,7 +97,7 @@ impl Schedules {
         });
         let topic = InternalTopic { name: SCHEDULES_TOPIC, partitions, replication_factor };
         let shard_context = Arc::clone(&context);
-        let new_shard = move |startup| Shard::new(Arc::clone(&shard_context), startup);
+        let new_shard = move |startup| Shard::new(Arc::clone(&shard_context), startup, is_paused);
         let coordinators = Coordinators::start(topic, node, clock, tasks, new_shard);
         let random = Mutex::new(SmallRng::seed_from_u64(env::random_seed()));
         Self { context, coordinators, random }

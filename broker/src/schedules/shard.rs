@@ -39,11 +39,12 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    pub(super) fn new(context: Arc<Context>, startup: Startup<Command>) -> Self {
+    pub(super) fn new(context: Arc<Context>, startup: Startup<Command>, is_paused: bool) -> Self {
         let Startup { leader_epoch, handle, queue } = startup;
         let group = handle.group();
         let recovery_epoch = context.node.shared_view().log_history.recovery_epoch(group);
-        let machine = Machine::new(Limits::default(), Box::new(handle), recovery_epoch);
+        let mut machine = Machine::new(Limits::default(), Box::new(handle), recovery_epoch);
+        machine.is_paused = is_paused;
         Self { context, machine, id: (group, leader_epoch), queue, output: Output::default() }
     }
 

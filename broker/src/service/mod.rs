@@ -199,7 +199,7 @@ pub(crate) use crate::replica::{
     EpochEnd, Outcome, ProducerDescription, ProducerEpoch, STATE_BYTES_MAX,
     process_deferred_inputs, with_deferred_inputs,
 };
-use crate::schedules::Schedules;
+use crate::schedules::{ScheduleOptions, Schedules};
 use crate::schemas::{SchemaOptions, Schemas};
 use crate::traces::Traces;
 use crate::transactions::{Dependencies, Transactions};
@@ -282,8 +282,11 @@ impl Service {
             Arc::clone(&clock),
             tasks.clone(),
             Arc::clone(&metrics),
-            config.schedules.partitions,
-            config.groups.offsets_replication_factor,
+            ScheduleOptions {
+                partitions: config.schedules.partitions,
+                replication_factor: config.groups.offsets_replication_factor,
+                is_paused: config.schedules.paused,
+            },
         );
         let schemas = Schemas::start(
             node.clone(),

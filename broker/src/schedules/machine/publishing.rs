@@ -61,7 +61,7 @@ impl Machine {
     }
 
     fn next_to_route(&self) -> Option<Timer> {
-        self.store.index.pending.iter_from(self.routed_until).next()
+        self.store.index.pending.iter_from(self.routed_until).next().filter(|_| !self.is_paused)
     }
 
     pub(super) fn route_due(&mut self) -> Result<(), BrokerError> {

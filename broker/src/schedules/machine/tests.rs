@@ -239,6 +239,19 @@ fn after_a_recovery_new_intents_wait_for_a_new_producer_id() {
 }
 
 #[test]
+fn overdue_schedules_can_be_cancelled_while_publishing_is_paused() {
+    let mut fixture = Fixture::new();
+    fixture.create(vec![new("a", 1_000), new("b", 1_000)]).unwrap();
+    fixture.fail_over(0);
+    fixture.machine.is_paused = true;
+    assert_eq!(fixture.send_at(2_000), []);
+    assert_eq!(fixture.machine.next_deadline(), None);
+    fixture.cancel("a", 7).unwrap();
+    fixture.fail_over(0);
+    assert_eq!(fixture.publish_at(3_000), ["b"]);
+}
+
+#[test]
 fn an_unavailable_target_delays_no_other_and_its_queue_can_be_cancelled() {
     let mut fixture = Fixture::new();
     let other = v1::NewSchedule { partition: Some(1), ..new("other", 300) };

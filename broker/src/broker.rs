@@ -191,6 +191,7 @@ impl Broker {
         let extensions = NodeExtensions {
             confirmation: config.to_confirmation_policy(),
             finalize_after_ms: config.cluster_finalize_after_ms,
+            internal_replication_factor: config.groups.offsets_replication_factor,
             cluster_clock: Arc::clone(&clock),
         };
         // Recovery blocks on file reads.

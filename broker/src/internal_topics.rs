@@ -2,7 +2,7 @@
 
 /// The internal topics, and the name that Kafka uses for `__transactions`. Other names that begin with
 /// `__` belong to users: Debezium and other connectors create such topics.
-const INTERNAL_TOPICS: [&str; 6] = [
+pub(crate) const INTERNAL_TOPICS: [&str; 6] = [
     "__consumer_offsets",
     "__transaction_state",
     "__transactions",

@@ -78,6 +78,7 @@ impl Node {
         let extensions = NodeExtensions {
             confirmation: ConfirmationPolicy::default(),
             finalize_after_ms: FINALIZE_AFTER_MS,
+            internal_replication_factor: config.default_replication_factor,
             cluster_clock: Arc::new(clock),
         };
         Self::start_with(config, deps, extensions)
@@ -89,7 +90,7 @@ impl Node {
         mut deps: NodeDeps,
         extensions: NodeExtensions,
     ) -> Result<Node, StartError> {
-        let NodeExtensions { confirmation, finalize_after_ms, cluster_clock } = extensions;
+        let NodeExtensions { confirmation, finalize_after_ms, cluster_clock, .. } = extensions;
         deps.clock = cluster_clock.clone();
         let data_dir = config.data_dir.clone();
         let failed =
@@ -171,6 +172,7 @@ impl Node {
             cancel: CancellationToken::new(),
             cluster_clock,
             rollback_timer,
+            internal_replication_factor: extensions.internal_replication_factor,
             config,
             deps,
         };

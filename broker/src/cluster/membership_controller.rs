@@ -1,4 +1,4 @@
-//! Manages the metadata group's members and drains departing nodes.
+//! Manages the metadata group's members, drains departing nodes, and adds missing replicas.
 //!
 //! The controller runs on the metadata leader. It is stateless, deriving each step from the
 //! metadata and the Raft configuration, so a new leader simply continues. Partition leaders execute
@@ -13,7 +13,7 @@ use highwater_proto::internal::{
     AdmitNode, DrainNode, GetFoundingStateRequest, NodeImage, RetireNode,
 };
 
-use self::plan::{Action, PlanInput, draining_nodes, plan};
+use self::plan::{Action, PlanInput, drain_target, draining_nodes, plan};
 use super::commands::command;
 use super::metadata::{Metadata, MetadataTarget};
 use super::node::Node;
@@ -21,6 +21,7 @@ use super::placement::{self, Loads};
 use super::view::PartitionView;
 use super::{METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
+use crate::internal_topics::is_internal;
 use crate::replica::PartitionHandle;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -78,6 +79,7 @@ impl Node {
             eligible_nodes: self.eligible_nodes(&metadata),
             followers: replica.members().nodes.values().copied().collect(),
             next_step: replica.step_towards(&voters, &learners),
+            internal_replication_factor: self.inner.internal_replication_factor,
         });
         for action in actions {
             self.execute_action(replica, action).await?;
@@ -213,10 +215,8 @@ impl Node {
         let mut loads = Loads::new(&nodes, &metadata.topics);
         let partitions = metadata.topics.partitions();
         let left: Vec<_> = partitions.filter(|p| p.assigned_to(node).is_some()).collect();
-        let stuck = left.iter().filter(|partition| {
-            let holders: Vec<NodeId> = partition.target_nodes().collect();
-            placement::replace_ineligible(&nodes, &mut loads, &holders).is_none()
-        });
+        let stuck =
+            left.iter().filter(|it| drain_target(metadata, &nodes, &mut loads, it).is_none());
         let stuck = stuck.count();
         let prefix = format!("node {node} is draining");
         match (left.len(), stuck) {
@@ -232,10 +232,10 @@ impl Node {
 }
 
 /// Checks that enough nodes would remain for the replication factor of every partition on
-/// `node_id`.
+/// `node_id`. Internal topics shrink with the cluster.
 fn check_enough_nodes_remain(metadata: &Metadata, node_id: NodeId) -> Result<(), BrokerError> {
     let remaining_nodes = metadata.active_nodes().filter(|node| node.id != node_id).count();
-    for topic in metadata.topics.values() {
+    for topic in metadata.topics.values().filter(|topic| !is_internal(&topic.name)) {
         let affected = topic.partitions.iter().filter(|p| p.assigned_to(node_id).is_some());
         let replicas =
             affected.map(|partition| partition.target_nodes().count()).max().unwrap_or(0);

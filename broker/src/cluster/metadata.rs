@@ -81,6 +81,8 @@ pub(crate) struct Metadata {
     pub(crate) registry: Arc<Registry>,
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
+    /// The replica counts that do not follow from a partition's placement or the configuration.
+    pub(crate) desired_replicas: SharedMap<GroupId, u32>,
     pub(crate) epoch_floors: EpochFloors,
     pub(crate) group_configs: SharedMap<String, GroupConfig>,
     pub(crate) replication_rates: ReplicationRates,
@@ -290,6 +292,9 @@ impl Metadata {
                 let history = Arc::make_mut(&mut self.log_history);
                 history.topic_deleted(&topic.name, raft_groups, self.next_producer_id);
             }
+            for partition in &topic.partitions {
+                self.desired_replicas.remove(&partition.group);
+            }
             self.topics.remove(&delete.name);
             self.delete_share_queues(&delete.id);
             self.deleted_topic_ids.insert(delete.id.clone(), ());
@@ -369,6 +374,7 @@ impl Metadata {
         leaving.retain(|(id, _)| !replicas.iter().chain(&*target).any(|(other, _)| other == id));
         self.next_replica_id = next_replica_id;
         self.topics.replace_partition(partition);
+        self.record_desired_replicas(reassign);
         MetadataOutcome::default()
     }
 
@@ -444,6 +450,7 @@ impl Metadata {
             client_quotas: self.access.quotas.by_client_id(),
             sessions: self.access.sessions.values().cloned().collect(),
             log_history: self.log_history.to_image(),
+            desired_replicas: self.desired_replicas.iter().copied().collect(),
             epoch_floors: self.epoch_floors.to_image(),
             group_configs: group_configs::to_image(&self.group_configs),
             replication_rates: self.replication_rates.to_image(),
@@ -480,6 +487,7 @@ impl Metadata {
             log_history: Arc::new(
                 image.log_history.map(LogHistory::from_image).unwrap_or_default(),
             ),
+            desired_replicas: image.desired_replicas.into_iter().collect(),
             epoch_floors: image.epoch_floors.map(EpochFloors::from_image).unwrap_or_default(),
             group_configs: group_configs::from_image(image.group_configs),
             replication_rates: ReplicationRates::from_image(image.replication_rates),
@@ -695,6 +703,7 @@ mod tests {
             node_ids: nodes.to_vec(),
             replace_node_ids: replace.to_vec(),
             reassignments,
+            desired_replicas: 0,
         })
     }
 

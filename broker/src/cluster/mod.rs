@@ -12,6 +12,7 @@ mod commands;
 mod confirmation;
 mod confirmation_state;
 mod copied_view;
+mod desired_replicas;
 mod epoch_floors;
 mod events;
 mod fences;
@@ -76,7 +77,7 @@ pub(crate) use in_sync::ReplicaStates;
 pub(crate) use metadata::{removed_message, was_removed};
 pub(crate) use names::check_topic_name;
 pub use node::Node;
-pub(crate) use node_health::Silence;
+pub(crate) use node_health::{Silence, WrongDirectory};
 pub(crate) use options::NodeExtensions;
 pub use options::{NodeConfig, NodeDeps, StartError};
 pub(crate) use queue_settings::{

@@ -41,6 +41,7 @@ pub(super) struct Inner {
     pub(super) deps: NodeDeps,
     pub(super) cluster_clock: Arc<ClusterClock>,
     pub(super) rollback_timer: RollbackTimer,
+    pub(super) internal_replication_factor: u32,
     pub(super) membership: Membership,
     pub(super) metadata: MetadataClient,
     pub(super) confirmation: Confirmation,

@@ -14,6 +14,15 @@ use crate::join::join_all;
 
 /// How long a node has to respond to a health check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for whatever listens at a dead node's address. Usually nothing does.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The data directory of a broker that runs at a member's address, but is not that member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WrongDirectory {
+    Empty,
+    OtherCluster,
+}
 
 /// The nodes' responses to a health check.
 #[derive(Debug, Default)]
@@ -97,6 +106,27 @@ impl Node {
             }
         }
         reports
+    }
+
+    /// Finds the dead nodes that have restarted without their data.
+    pub(crate) async fn wrong_directories(&self) -> Vec<(NodeId, WrongDirectory)> {
+        let metadata = &self.metadata();
+        let dead = metadata.nodes.values().filter(|node| !self.is_alive(node.id));
+        let probes = dead.map(|node| async move {
+            let request = GetFoundingStateRequest::default();
+            let state = self.inner.deps.calls.get_founding_state(&node.internal_address, request);
+            let state = tokio::time::timeout(PROBE_TIMEOUT, state).await.ok()?.ok()?;
+            state
+                .member
+                .filter(|it| it.node_id == node.id && it.incarnation != node.incarnation)?;
+            match state.cluster_id.as_str() {
+                "" => Some((node.id, WrongDirectory::Empty)),
+                id => {
+                    (id != metadata.cluster_id).then_some((node.id, WrongDirectory::OtherCluster))
+                }
+            }
+        });
+        join_all(probes).await.into_iter().flatten().collect()
     }
 
     async fn fetch_node_health(&self, node: NodeId, address: &str) -> Option<GetMembersResponse> {

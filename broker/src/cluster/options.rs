@@ -73,6 +73,8 @@ pub(crate) struct NodeExtensions {
     pub(crate) confirmation: ConfirmationPolicy,
     /// The length of the rollback window after an upgrade.
     pub(crate) finalize_after_ms: u64,
+    /// The number of replicas that internal topics grow to.
+    pub(crate) internal_replication_factor: u32,
     /// Replaces [`NodeDeps::clock`].
     pub(crate) cluster_clock: Arc<ClusterClock>,
 }

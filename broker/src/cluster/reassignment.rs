@@ -13,6 +13,7 @@ use highwater_proto::internal::{FinishReassignment, ReassignPartition};
 use tokio::sync::Semaphore;
 
 use super::commands::command;
+use super::desired_replicas;
 use super::majority::format_list;
 use super::node::Node;
 use super::{GroupId, NodeId, ReplicaId};
@@ -186,6 +187,7 @@ impl Node {
         }
         let reassign = ReassignPartition {
             group_id: partition_view.group,
+            desired_replicas: desired_replicas::after_move(partition_view, nodes.len()),
             node_ids: nodes,
             replace_node_ids: replace,
             reassignments: partition_view.reassignments,
@@ -251,8 +253,8 @@ impl Node {
         reassignments: u64,
         node_ids: Vec<NodeId>,
     ) -> Result<bool, BrokerError> {
-        let replace_node_ids = Vec::new();
-        let reassign = ReassignPartition { group_id, node_ids, replace_node_ids, reassignments };
+        let reassign =
+            ReassignPartition { group_id, node_ids, reassignments, ..Default::default() };
         match self.propose_metadata(command(Command::ReassignPartition(reassign))).await {
             Ok(_) => Ok(true),
             Err(BrokerError::InvalidArgument { .. }) => Ok(false),

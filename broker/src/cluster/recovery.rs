@@ -14,6 +14,7 @@ use highwater_proto::internal::{Fence, GetCopiesRequest, ReassignPartition, Reco
 use highwater_proto::v1;
 
 use super::commands::command;
+use super::desired_replicas;
 use super::majority::format_list;
 use super::node::Node;
 use super::out_of_service::OutOfService;
@@ -222,9 +223,11 @@ impl Node {
         let metadata = self.metadata();
         let alive = self.eligible_nodes(&metadata).alive;
         let holders = partition.target_nodes().chain(alive.iter().copied());
+        let replicas_min = metadata.replicas_min(partition, self.inner.internal_replication_factor);
+        let replicas = partition.target_nodes().count();
         let mut nodes = vec![from];
         for node in holders.filter(|node| alive.contains(node)) {
-            if nodes.len() < partition.replicas.len().max(1) && !nodes.contains(&node) {
+            if nodes.len() < replicas && !nodes.contains(&node) {
                 nodes.push(node);
             }
         }
@@ -233,6 +236,12 @@ impl Node {
             replace_node_ids: nodes.clone(),
             node_ids: nodes,
             reassignments: partition.reassignments,
+            // If too few nodes are alive, the membership controller adds the rest later.
+            desired_replicas: if replicas > replicas_min {
+                desired_replicas::to_wire(replicas)
+            } else {
+                0
+            },
         };
         self.propose_metadata(command(Command::ReassignPartition(reassign))).await?;
         let metadata = self.metadata();

@@ -8,6 +8,7 @@ use highwater_proto::internal::metadata_command::Command;
 
 use super::NodeId;
 use super::commands::command;
+use super::desired_replicas;
 use super::majority::format_list;
 use super::node::Node;
 use super::placement::{self, Loads};
@@ -99,7 +100,8 @@ impl Node {
         target.extend(spare.into_iter().take(missing));
         placement::grow(&nodes, &mut Loads::new(&nodes, &metadata.topics), &mut target, count);
         if target != holders {
-            self.set_target(partition, target).await?;
+            let desired = desired_replicas::after_move(partition, target.len());
+            self.set_target(partition, target, desired).await?;
         }
         Ok(())
     }
@@ -131,7 +133,8 @@ impl Node {
             return Err(ReassignError::NotInProgress);
         }
         let original = partition.replicas.iter().map(|(_, node)| *node).collect();
-        Ok(self.set_target(partition, original).await?)
+        let desired = desired_replicas::after_move(partition, partition.replicas.len());
+        Ok(self.set_target(partition, original, desired).await?)
     }
 
     /// Gives every partition of a topic `factor` replicas, and returns how many partitions that
@@ -152,18 +155,19 @@ impl Node {
         // A topic reports the factor of its first partition. Changing that one last keeps an
         // interrupted change visible.
         let first = changes.next();
-        let proposals: Vec<_> = changes.map(|(it, target)| self.set_target(it, target)).collect();
+        let proposals: Vec<_> =
+            changes.map(|(it, target)| self.set_target(it, target, factor)).collect();
         stream::iter(proposals)
             .buffer_unordered(CONCURRENT_PROPOSALS_MAX)
             .try_collect::<()>()
             .await?;
         if let Some((partition, target)) = first {
-            self.set_target(partition, target).await?;
+            self.set_target(partition, target, factor).await?;
         }
         Ok(count)
     }
 
-    /// Returns the new target of each partition that has another number of replicas.
+    /// Returns the new target of each partition that has, or awaits, another number of replicas.
     fn plan_replication_factor<'a>(
         &self,
         partitions: &'a [PartitionView],
@@ -179,7 +183,14 @@ impl Node {
         let nodes = self.eligible_nodes(&metadata);
         let mut loads = Loads::new(&nodes, &metadata.topics);
         let mut changes = Vec::new();
-        for partition in partitions.iter().filter(|it| it.target_nodes().count() != factor) {
+        let differs = |partition: &&PartitionView| {
+            partition.target_nodes().count() != factor
+                || metadata
+                    .desired_replicas
+                    .get(&partition.group)
+                    .is_some_and(|it| *it as usize > factor)
+        };
+        for partition in partitions.iter().filter(differs) {
             let mut target: Vec<NodeId> = partition.target_nodes().collect();
             let is_in_sync = |node| states.is_in_sync(partition, node);
             placement::shrink(&nodes, &mut loads, &mut target, factor, is_in_sync);
@@ -203,12 +214,14 @@ impl Node {
         &self,
         partition: &PartitionView,
         node_ids: Vec<NodeId>,
+        desired_replicas: u32,
     ) -> Result<(), BrokerError> {
         let reassign = ReassignPartition {
             group_id: partition.group,
             node_ids,
             replace_node_ids: Vec::new(),
             reassignments: partition.reassignments,
+            desired_replicas,
         };
         self.propose_metadata(command(Command::ReassignPartition(reassign))).await.map(drop)
     }

@@ -94,8 +94,10 @@ impl Health {
     }
 
     fn all_problems(&self) -> impl Iterator<Item = v1::HealthProblem> {
-        let dead_nodes = self.dead_nodes.iter().map(ToString::to_string);
-        let dead_nodes = dead_nodes.map(|text| v1::HealthProblem { text, needs_operator: false });
+        let dead_nodes = self.dead_nodes.iter().map(|node| v1::HealthProblem {
+            text: node.to_string(),
+            needs_operator: node.needs_operator,
+        });
         dead_nodes.chain(self.problems.iter().cloned())
     }
 
@@ -132,6 +134,8 @@ impl From<Health> for v1::CheckHealthResponse {
     }
 }
 
+const PAUSED_NOTICE: &str =
+    "the responding node publishes no schedules until it restarts without schedules.paused";
 const OPEN_NOTICE: &str = "any client that can reach this cluster has full access: run 'broker-cli auth on' to require credentials (docs/security.md)";
 
 /// Whether authorization is off although other machines can reach the nodes.
@@ -176,15 +180,17 @@ impl Service {
         }
         let metadata_group = self.node.check_metadata_group().await;
         let view = self.node.shared_view();
-        let (nodes, quarantined, partitions, transactions) = futures::join!(
+        let (nodes, wrong_directories, quarantined, partitions, transactions) = futures::join!(
             self.node.node_reports(),
+            self.node.wrong_directories(),
             self.quarantined_metadata_replicas(),
             self.all_partitions(),
             self.long_open_transactions()
         );
         let (dead, awaited) = (nodes.unreachable, self.node.awaited_nodes());
         for node in dead.iter().filter_map(|node| view.nodes.get(node)) {
-            found.outages.push(Outage::new(node.clone(), awaited.contains(&node.id)));
+            let wrong = wrong_directories.iter().find(|(id, _)| *id == node.id).map(|(_, it)| *it);
+            found.outages.push(Outage::new(node.clone(), awaited.contains(&node.id), wrong));
         }
         let problems = &mut found.problems;
         for node in awaited.iter().filter(|node| !dead.contains(node)) {
@@ -206,7 +212,9 @@ impl Service {
         let node_problems = nodes.problems.into_iter().chain(groups);
         problems.extend(node_problems.map(|(node, why)| format!("node {node}: {why}")));
         self.examine_partitions(&view, &dead, partitions, &mut found);
-        found.fragile_topics = fragile_topics(&view);
+        let growing = self.node.topics_missing_replicas();
+        let is_growing = |name: &String| growing.binary_search_by(|it| it.topic.cmp(name)).is_ok();
+        found.fragile_topics = fragile_topics(&view, is_growing);
         found.transactions = transactions;
         found
     }
@@ -257,7 +265,9 @@ impl Service {
         for (topic, partition) in &found.partitions {
             self.report_partition(&view, topic, &name(topic), partition, &mut health);
         }
-        health.in_progress = self.node.in_progress_with_names(name);
+        // In this order, replicas that are assigned between the two steps are not missed.
+        self.report_missing_replicas(&view, name, &mut health);
+        health.in_progress.extend(self.node.in_progress_with_names(name));
         health.notices = self.node.other_clusters();
         for (node, why) in self.tls_mismatches() {
             if let Some(dead) = health.dead_nodes.iter_mut().find(|dead| dead.id == node) {
@@ -269,12 +279,35 @@ impl Service {
         health.advice = fragile
             .map(|(replicas, topics)| fragile_topic_notice(&view, *replicas, topics, name))
             .collect();
+        health.advice.extend(self.config.schedules.paused.then(|| PAUSED_NOTICE.to_owned()));
         let transactions = found.transactions.iter();
         health.advice.extend(transactions.map(|it| self.long_open_notice(principal, it)));
         health.advice.extend(self.node.rollback_notice());
         health.advice.extend(self.weak_tls_notice());
         health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
         health
+    }
+
+    /// Reports missing replicas as a change in progress, or as a problem if they lack a node.
+    fn report_missing_replicas(
+        &self,
+        view: &SharedView,
+        name: impl Fn(&str) -> String,
+        health: &mut Health,
+    ) {
+        let nodes = view.nodes.values().filter(|node| !node.is_draining).count();
+        for missing in self.node.topics_missing_replicas() {
+            let (topic, desired) = (name(&missing.topic), missing.desired);
+            if desired <= nodes {
+                health.in_progress.push(format!("{topic} is growing to {desired} replicas"));
+                continue;
+            }
+            health.under_replicated += count(missing.partitions);
+            health.problem(format!(
+                "{topic} had {desired} replicas before its recovery, and too few nodes are left: add \
+                 nodes, or run 'broker-cli topic alter {topic} --replication-factor {nodes}'"
+            ));
+        }
     }
 
     fn report_partition(
@@ -287,17 +320,18 @@ impl Service {
     ) {
         let number = partition.partition;
         let name = format!("{reported_topic}/{number}");
-        match partition.state() {
-            v1::PartitionState::Leaderless => match self.lost_majority(view, topic, number) {
-                Some(lost) => health.operator_problem(format!(
+        match (partition.state(), self.lost_majority(view, topic, number)) {
+            (v1::PartitionState::Leaderless | v1::PartitionState::Unspecified, Some(lost)) => {
+                health.operator_problem(format!(
                     "{name} has permanently lost {lost} of {} replicas, and with them its majority: \
-                     'broker-cli cluster recover {reported_topic} -p {number}' lists the surviving \
-                     replicas and recovers from one",
+                     'broker-cli cluster recover --all' recovers from the best surviving copy",
                     partition.replicas.len()
-                )),
-                None => health.problem(format!("{name} {}", self.why_leaderless(partition))),
-            },
-            v1::PartitionState::Unspecified => {
+                ));
+            }
+            (v1::PartitionState::Leaderless, None) => {
+                health.problem(format!("{name} {}", self.why_leaderless(partition)));
+            }
+            (v1::PartitionState::Unspecified, None) => {
                 let leader = partition.leader;
                 health.problem(format!("{name} is led by node {leader}, which did not respond"));
             }
@@ -387,9 +421,12 @@ fn why_under_replicated(partition: &v1::Partition, dead: &[DeadNode]) -> String 
 
 /// Finds the topics with a partition that stops when one node does. That may be deliberate, so it
 /// is not a problem, and on a single node it goes without saying.
-fn fragile_topics(view: &SharedView) -> BTreeMap<usize, Vec<Arc<TopicView>>> {
+fn fragile_topics(
+    view: &SharedView,
+    is_growing: impl Fn(&String) -> bool,
+) -> BTreeMap<usize, Vec<Arc<TopicView>>> {
     let mut by_replicas: BTreeMap<usize, Vec<Arc<TopicView>>> = BTreeMap::new();
-    for topic in view.topics.values().filter(|_| view.nodes.len() > 1) {
+    for topic in view.topics.values().filter(|it| view.nodes.len() > 1 && !is_growing(&it.name)) {
         let fewest = topic.partitions.iter().map(|it| it.target_nodes().count()).min();
         if let Some(fewest) = fewest.filter(|count| *count < FAULT_TOLERANT_REPLICAS) {
             by_replicas.entry(fewest).or_default().push(Arc::clone(topic));

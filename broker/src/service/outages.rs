@@ -6,7 +6,8 @@ use std::time::Duration;
 use highwater_proto::v1;
 use prost_types::Timestamp;
 
-use crate::cluster::{NodeId, NodeView, Silence};
+use super::offset_range;
+use crate::cluster::{NodeId, NodeView, Silence, WrongDirectory};
 
 /// The most unavailable topics that a line names. The rest are only counted.
 const TOPICS_NAMED_MAX: usize = 5;
@@ -25,6 +26,7 @@ pub(super) struct Outage {
     pub(super) node: NodeView,
     /// Whether the node may rejoin with an empty data directory.
     is_awaited: bool,
+    wrong_directory: Option<WrongDirectory>,
     partitions: usize,
     leaderless_partitions: usize,
     /// The topics of the leaderless partitions.
@@ -45,12 +47,15 @@ pub(crate) struct DeadNode {
     pub(crate) impact: String,
     /// What to do.
     pub(crate) remedy: String,
+    /// Whether waiting cannot bring it back.
+    pub(super) needs_operator: bool,
 }
 
-/// Whether a partition cannot commit. A sleeping leader does not notice a lost majority at once.
+/// Whether no leader responded for a partition, or it cannot commit. A sleeping leader does not
+/// notice a lost majority at once.
 pub(super) fn is_leaderless(partition: &v1::Partition, dead: &[NodeId]) -> bool {
     let live = partition.replicas.iter().filter(|node| !dead.contains(node)).count();
-    partition.state() == v1::PartitionState::Leaderless
+    offset_range(partition).is_none()
         || dead.contains(&partition.leader)
         || live <= partition.replicas.len() / 2
 }
@@ -64,8 +69,19 @@ pub(super) fn is_explained(partition: &v1::Partition, dead: &[NodeId]) -> bool {
 }
 
 impl Outage {
-    pub(super) fn new(node: NodeView, is_awaited: bool) -> Self {
-        Self { node, is_awaited, partitions: 0, leaderless_partitions: 0, topics: Vec::new() }
+    pub(super) fn new(
+        node: NodeView,
+        is_awaited: bool,
+        wrong_directory: Option<WrongDirectory>,
+    ) -> Self {
+        Self {
+            node,
+            is_awaited,
+            wrong_directory,
+            partitions: 0,
+            leaderless_partitions: 0,
+            topics: Vec::new(),
+        }
     }
 
     /// Counts a partition if it has a replica on the node. Partitions must be grouped by topic.
@@ -97,6 +113,9 @@ impl Outage {
             silent_for: silence.duration,
             impact: self.impact(cluster, name),
             remedy: self.remedy(cluster),
+            needs_operator: self.wrong_directory.is_some()
+                && !self.is_awaited
+                && !self.node.is_draining,
         }
     }
 
@@ -129,18 +148,38 @@ impl Outage {
     }
 
     fn remedy(&self, cluster: Availability) -> String {
-        if self.is_awaited {
-            "Start it with an empty data directory.".to_owned()
-        } else if cluster.is_metadata_leaderless {
-            "Start it again; if most nodes are lost for good, see 'broker-cli cluster recover --help'."
-                .to_owned()
-        } else if self.node.is_draining {
-            "Start it again, or wait until its removal has finished.".to_owned()
-        } else {
-            format!(
-                "Start it again; if it is lost for good, add a node and run 'broker-cli cluster remove-node {}'.",
-                self.node.id
-            )
+        let id = self.node.id;
+        let add_node = format!("'broker-cli cluster add-node {id}'");
+        let then_recover = match self.leaderless_partitions {
+            0 => "",
+            _ => ", then 'broker-cli cluster recover --all'",
+        };
+        match self.wrong_directory {
+            Some(WrongDirectory::Empty) if self.is_awaited => "It is about to rejoin.".to_owned(),
+            _ if self.is_awaited => {
+                "Start it with an empty data directory and the cluster's seeds.".to_owned()
+            }
+            wrong if cluster.is_metadata_leaderless => format!(
+                "Start it again{}; if most nodes are lost for good, run 'broker-cli cluster recover --metadata'.",
+                if wrong.is_some() { " with its old data directory" } else { "" }
+            ),
+            _ if self.node.is_draining && self.leaderless_partitions > 0 => {
+                "To finish its removal, start it again or run 'broker-cli cluster recover --all'."
+                    .to_owned()
+            }
+            _ if self.node.is_draining => {
+                "Start it again, or wait until its removal has finished.".to_owned()
+            }
+            Some(WrongDirectory::Empty) => format!(
+                "It is running with an empty data directory; if the old one is lost for good, run {add_node}{then_recover}."
+            ),
+            Some(WrongDirectory::OtherCluster) => format!(
+                "It is running with another cluster's data directory; if its own is lost for good, start it with an \
+                 empty one and this cluster's seeds, and run {add_node}{then_recover}."
+            ),
+            None => format!(
+                "Start it again; if it is lost for good, add a node and run 'broker-cli cluster remove-node {id}'{then_recover}."
+            ),
         }
     }
 }
@@ -168,7 +207,8 @@ mod tests {
 
     fn partition(leader: NodeId, replicas: &[NodeId], in_sync: &[NodeId]) -> v1::Partition {
         let (replicas, in_sync) = (replicas.to_vec(), in_sync.to_vec());
-        v1::Partition { leader, replicas, in_sync, ..Default::default() }
+        let state = v1::PartitionState::UnderReplicated.into();
+        v1::Partition { leader, replicas, in_sync, state, ..Default::default() }
     }
 
     #[test]
@@ -178,6 +218,8 @@ mod tests {
         assert!(!is_explained(&partition(1, &[1, 2, 3], &[1]), &[3]), "node 2 is behind too");
         assert!(!is_explained(&partition(1, &[1, 2], &[1]), &[3]));
         assert!(is_leaderless(&partition(1, &[1, 3], &[1, 3]), &[3]));
+        let unconfirmed = v1::Partition { leader: 1, replicas: vec![1], ..Default::default() };
+        assert!(is_leaderless(&unconfirmed, &[]), "its last leader no longer leads it");
     }
 
     #[test]
@@ -190,7 +232,7 @@ mod tests {
             rack: String::new(),
             is_draining: false,
         };
-        let mut outage = Outage::new(node, false);
+        let mut outage = Outage::new(node, false, None);
         let line = |outage: &Outage, leaderless_partitions| {
             let cluster =
                 Availability { partitions: 4, leaderless_partitions, ..Default::default() };

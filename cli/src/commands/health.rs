@@ -74,6 +74,12 @@ pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Re
             (false, true) => "changes are still in progress\n".to_owned(),
             (false, false) => {
                 let severity = match health.leaderless_partitions {
+                    // A node that has not joined the cluster reports no partitions at all.
+                    0 if health.under_replicated_partitions == 0
+                        && health.dead_nodes.is_empty() =>
+                    {
+                        "degraded".to_owned()
+                    }
                     0 => "degraded, but every partition has a leader".to_owned(),
                     1 => "1 partition is down".to_owned(),
                     count => format!("{count} partitions are down"),

@@ -61,7 +61,12 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
             return Ok(());
         };
         if env::now() + POLL_INTERVAL >= deadline {
-            let message = format!("node {node} still has {} replicas", draining.replicas);
+            let message = match draining.replicas {
+                0 => format!(
+                    "node {node} has no partitions, but has not left the metadata group yet"
+                ),
+                replicas => format!("node {node} still has {}", output::count(replicas, "replica")),
+            };
             return Err(Failure::new(Exit::TimedOut, message).hint(
                 "the removal continues in the background; 'broker-cli cluster health' shows its progress",
             ));

@@ -145,6 +145,7 @@ fn commands() -> Vec<(&'static str, MetadataCommand)> {
         node_ids: vec![1, 2, 4],
         replace_node_ids: vec![2],
         reassignments: 6,
+        ..Default::default()
     };
     let finish = FinishReassignment { group_id: 5, reassignments: 7 };
     let raise = RaiseFeatureLevel { to: 2, node_ids: vec![1, 2, 3] };

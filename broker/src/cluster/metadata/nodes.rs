@@ -163,6 +163,8 @@ impl Metadata {
         self.nodes.insert(id, node);
         if is_lost {
             self.replace_replicas_of(id);
+        } else {
+            self.forget_reached_replica_counts();
         }
         MetadataOutcome::default()
     }
@@ -231,6 +233,7 @@ impl Metadata {
                 node_ids,
                 replace_node_ids,
                 reassignments,
+                desired_replicas: 0,
             });
         }
     }

@@ -267,6 +267,7 @@ impl Clients {
             replace_node_ids: node_ids.iter().copied().filter(|_| replace).take(1).collect(),
             node_ids,
             reassignments: partition.reassignments,
+            desired_replicas: if replace { 3 } else { 0 },
         }))
     }
 

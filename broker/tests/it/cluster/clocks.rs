@@ -28,10 +28,7 @@ fn hours_ahead(time_ms: i64) -> i64 {
 
 async fn stamps_in_hours_ahead(nodes: &Nodes) -> Vec<i64> {
     let records = nodes.fetch_all(0, STAMPED).await;
-    records
-        .iter()
-        .map(|it| hours_ahead(it.timestamp_ms))
-        .collect()
+    records.iter().map(|it| hours_ahead(it.timestamp_ms)).collect()
 }
 
 async fn wait_for_clock_problems(nodes: &Nodes, expected: &[(u64, &str)]) {

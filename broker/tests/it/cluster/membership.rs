@@ -1,5 +1,7 @@
 //! Membership changes: joining, removing a live or dead node, and readmitting a wiped one.
 
+mod replica_counts;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 

@@ -238,6 +238,9 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
             health::check_safe_to_stop(session, node, wait, out).await
         }
         Cluster::Health { wait, out, .. } => health::health(session, wait, out).await,
+        Cluster::Recover { all: true, topic, from, dry_run, out, .. } => {
+            recover::all::run(session, topic, from, dry_run, out).await
+        }
         Cluster::Recover { topic, partition, from, out, .. } => {
             let lost_partition = topic.as_deref().zip(partition);
             recover::run(session, lost_partition, from, out).await

@@ -1,6 +1,6 @@
 //! The arguments of `broker-cli cluster`.
 
-use clap::Subcommand;
+use clap::{ArgGroup, Subcommand};
 
 use super::OutputArgs;
 
@@ -90,15 +90,22 @@ pub(crate) enum Cluster {
         #[arg(long)]
         wait: bool,
     },
-    /// Recover a partition, or the cluster's metadata, from a surviving copy after a majority of
-    /// its replicas is permanently lost. Without --from, only lists the copies.
+    /// Recover partitions, or the cluster's metadata, from a surviving copy after a majority of
+    /// the replicas is permanently lost. Without --from or --all, only lists the copies.
+    #[command(group = ArgGroup::new("lost").required(true).args(["partition", "all", "metadata"]))]
     Recover {
         /// Topic name.
-        #[arg(required_unless_present = "metadata", requires = "partition")]
         topic: Option<String>,
         /// Partition number.
-        #[arg(short = 'p', long)]
+        #[arg(short = 'p', long, requires = "topic")]
         partition: Option<u32>,
+        /// Recover every partition without a leader, in the topic or else in the whole cluster,
+        /// each from its most complete copy.
+        #[arg(long)]
+        all: bool,
+        /// With --all, only list the copies that would be used.
+        #[arg(long, conflicts_with_all = ["partition", "metadata"])]
+        dry_run: bool,
         /// Recover the cluster's metadata instead of a partition.
         #[arg(long, conflicts_with_all = ["topic", "partition"])]
         metadata: bool,

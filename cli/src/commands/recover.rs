@@ -1,6 +1,8 @@
 //! `cluster recover`: restores a partition, or the metadata, from a surviving copy.
 //!
-//! The user always chooses the copy, and the prompt states what may be lost.
+//! The prompt states which copy is used, and what may be lost.
+
+pub(super) mod all;
 
 use highwater_client::{Copies, Lost, ReplicaCopy};
 use serde::Serialize;
@@ -9,6 +11,17 @@ use super::Session;
 use crate::args::OutputArgs;
 use crate::failure::Failure;
 use crate::output::{self, list, table};
+
+/// What the loss of an internal topic's last records means to applications.
+const INTERNAL_LOSSES: [(&str, &str); 4] = [
+    ("__consumer_offsets", "Groups may read events again"),
+    ("__transactions", "Open transactions are aborted"),
+    ("__schemas", "Schemas may have to be registered again"),
+    (
+        "__scheduled",
+        "Schedules that were cancelled or published may be pending again; to review them before they are published, first restart the nodes with schedules.paused=true",
+    ),
+];
 
 /// The output of `cluster recover`.
 #[derive(Debug, Serialize)]
@@ -53,6 +66,7 @@ pub(crate) async fn run(
     from: Option<u64>,
     out: OutputArgs,
 ) -> Result<(), Failure> {
+    let topics: Vec<&str> = lost.iter().map(|(topic, _)| *topic).collect();
     let (lost, name) = match lost {
         Some((topic, partition)) => {
             (Lost::Partition(topic, partition), format!("partition {partition} of '{topic}'"))
@@ -63,19 +77,27 @@ pub(crate) async fn run(
     let context = format!("looking for copies of {name}");
     let copies = session.with_timeout(&context, admin.copies(lost)).await?;
     let Some(from) = from else { return show(session, out, copies.into()) };
-    output::confirm(session.yes, &describe_loss(&name, from, &copies))?;
+    let loss =
+        describe_choice(&name, from, &copies) + &describe_loss(&copies.silent_nodes, &topics);
+    output::confirm(session.yes, &loss)?;
     let recovered =
         session.with_timeout(&format!("recovering {name}"), admin.recover(lost, from)).await?;
-    output::notice(&format!(
-        "{name} was recovered from node {from}; 'cluster health --wait' returns once it is fully replicated"
-    ));
+    let next = match topics.is_empty() {
+        true => "'cluster recover --all' recovers the partitions",
+        false => "'cluster health --wait' returns once it is fully replicated",
+    };
+    output::notice(&format!("{name} was recovered from node {from}; {next}"));
     show(session, out, recovered.into())
 }
 
-/// Describes, for the confirmation prompt, the data that the recovery may lose.
-fn describe_loss(name: &str, from: u64, copies: &Copies) -> String {
+/// Orders copies by how complete they are.
+fn rank(copy: &ReplicaCopy) -> (u64, u64) {
+    (copy.leader_epoch, copy.last_index)
+}
+
+/// Begins the confirmation prompt with the chosen copy.
+fn describe_choice(name: &str, from: u64, copies: &Copies) -> String {
     let chosen = copies.copies.iter().find(|copy| copy.node == from);
-    let rank = |copy: &ReplicaCopy| (copy.leader_epoch, copy.last_index);
     let better: Vec<u64> = copies
         .copies
         .iter()
@@ -86,11 +108,20 @@ fn describe_loss(name: &str, from: u64, copies: &Copies) -> String {
     if !better.is_empty() {
         text += &format!(", although node {} has more data", list(&better));
     }
-    if !copies.silent_nodes.is_empty() {
-        let unresponsive = list(&copies.silent_nodes);
+    text
+}
+
+/// Continues the confirmation prompt with what a recovery of `topics` may lose.
+fn describe_loss(silent_nodes: &[u64], topics: &[&str]) -> String {
+    let mut text = String::new();
+    if !silent_nodes.is_empty() {
+        let unresponsive = list(silent_nodes);
         text += &format!(
-            "; acknowledged data that only node {unresponsive} had is lost. Keep those nodes stopped, or able to reach node {from}: if they run isolated from it, they can accept events that are later lost"
+            "; acknowledged data that only node {unresponsive} had is lost. Keep those nodes stopped, or able to reach the others: if they run in isolation, they can accept events that are later lost"
         );
+    }
+    for (_, loss) in INTERNAL_LOSSES.iter().filter(|(topic, _)| topics.contains(topic)) {
+        text += &format!(". {loss}");
     }
     text
 }

@@ -22,6 +22,7 @@ mod produce;
 mod produce_conditional;
 mod produce_transaction;
 mod queues;
+mod recover;
 mod schedules;
 mod schemas;
 mod secured;

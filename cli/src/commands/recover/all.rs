@@ -1,0 +1,206 @@
+//! `cluster recover --all`: recovers every partition that has no leader.
+//!
+//! The broker rejects the recovery of a partition that can still elect a leader, so the command is
+//! safe to repeat.
+
+use std::collections::BTreeSet;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use highwater_client::{Admin, Copies, Lost};
+use serde::Serialize;
+
+use super::{INTERNAL_LOSSES, describe_loss, rank};
+use crate::args::OutputArgs;
+use crate::commands::Session;
+use crate::failure::Failure;
+use crate::output::{self, count, or_dash, table};
+
+const CONCURRENT_REQUESTS_MAX: usize = 16;
+
+/// The plan for one partition, and then its outcome.
+#[derive(Debug, Serialize)]
+struct Recovery {
+    topic: String,
+    partition: u32,
+    /// The node with the chosen copy; `None` if there is none.
+    from: Option<u64>,
+    end_offset: Option<i64>,
+    /// Nodes that held a copy but did not respond.
+    silent_nodes: Vec<u64>,
+    recovered: bool,
+    error: Option<String>,
+}
+
+impl Recovery {
+    /// Chooses the most complete readable copy, which must be on node `from` if that is given.
+    fn plan(topic: String, partition: u32, found: Copies, from: Option<u64>) -> Self {
+        let readable = || found.copies.iter().filter(|copy| copy.damage.is_empty());
+        let best = readable().map(rank).max();
+        let chosen =
+            readable().find(|it| Some(rank(it)) == best && from.is_none_or(|id| id == it.node));
+        let error = match (chosen, best) {
+            (Some(_), _) => None,
+            (None, Some(_)) => Some("another node has a more complete copy"),
+            (None, None) => Some(
+                "no readable copy; to restart it empty, first run 'cluster add-node' or 'remove-node' for its node",
+            ),
+        };
+        Self {
+            topic,
+            partition,
+            from: chosen.map(|copy| copy.node),
+            end_offset: chosen.map(|copy| copy.end_offset),
+            silent_nodes: found.silent_nodes,
+            recovered: false,
+            error: error.map(str::to_owned),
+        }
+    }
+
+    fn is_coordinator(&self) -> bool {
+        INTERNAL_LOSSES.iter().any(|(topic, _)| *topic == self.topic)
+    }
+
+    async fn execute(&mut self, admin: &Admin) {
+        let Some(from) = self.from else { return };
+        match admin.recover(Lost::Partition(&self.topic, self.partition), from).await {
+            Ok(_) => self.recovered = true,
+            Err(error) => self.error = Some(error.to_string()),
+        }
+    }
+}
+
+/// Recovers the partitions of `topic`, or of all topics.
+pub(crate) async fn run(
+    session: &Session,
+    topic: Option<String>,
+    from: Option<u64>,
+    dry_run: bool,
+    out: OutputArgs,
+) -> Result<(), Failure> {
+    let admin = &session.connect().await?.admin();
+    let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
+    if cluster.metadata_leader.is_none() {
+        return Err(Failure::error("nothing was done: the metadata group has no leader").hint(
+            "if most nodes are lost for good, first run 'broker-cli cluster recover --metadata'",
+        ));
+    }
+    if let Some(from) = from.filter(|id| !cluster.nodes.iter().any(|it| it.id == *id && it.alive)) {
+        return Err(Failure::usage(format!(
+            "--from: node {from} is not a live node of the cluster"
+        )));
+    }
+    let (lost, unlisted) = match topic {
+        Some(topic) => (unavailable_in(session, admin, topic).await?, 0),
+        None => unavailable_in_cluster(session, admin).await?,
+    };
+    let plans = stream::iter(lost).map(|(topic, partition)| async move {
+        let context = format!("looking for copies of partition {partition} of '{topic}'");
+        let found =
+            session.with_timeout(&context, admin.copies(Lost::Partition(&topic, partition))).await;
+        found.map(|found| Recovery::plan(topic, partition, found, from))
+    });
+    let mut recoveries: Vec<Recovery> =
+        plans.buffered(CONCURRENT_REQUESTS_MAX).try_collect().await?;
+    if let Some(loss) = describe(&recoveries) {
+        if dry_run {
+            output::notice(&format!("without --dry-run, this {loss}"));
+        } else {
+            output::confirm(session.yes, &loss)?;
+            execute(admin, &mut recoveries).await;
+            wait_for_leaders(admin, &recoveries).await;
+        }
+    }
+    output::show(session.format(out), &recoveries, |all| recovery_table(all))?;
+    let failed = recoveries.iter().filter(|it| it.error.is_some()).count();
+    if failed + unlisted > 0 {
+        let hint = match unlisted {
+            0 => "the command is safe to repeat",
+            _ => "repeat the command as a user who may see all topics, including the internal ones",
+        };
+        let message = format!("cannot recover {}", count(failed + unlisted, "partition"));
+        return Err(Failure::error(message).hint(hint));
+    }
+    if recoveries.iter().any(|it| it.recovered) {
+        output::notice(
+            "replace the lost nodes; 'cluster health --wait' returns once every partition has all its replicas",
+        );
+    }
+    Ok(())
+}
+
+async fn unavailable_in(
+    session: &Session,
+    admin: &Admin,
+    topic: String,
+) -> Result<Vec<(String, u32)>, Failure> {
+    let described =
+        session.with_timeout(&format!("describing '{topic}'"), admin.get_topic(&topic)).await?;
+    Ok(described.unavailable_partitions().into_iter().map(|it| (topic.clone(), it)).collect())
+}
+
+/// Also returns the number of unavailable partitions in topics that the user may not see.
+async fn unavailable_in_cluster(
+    session: &Session,
+    admin: &Admin,
+) -> Result<(Vec<(String, u32)>, usize), Failure> {
+    let topics = session.with_timeout("listing topics", admin.list_topics(true)).await?;
+    let lost = stream::iter(topics).map(|topic| unavailable_in(session, admin, topic.name));
+    let lost: Vec<_> = lost.buffered(CONCURRENT_REQUESTS_MAX).try_concat().await?;
+    let health = session.with_timeout("checking the cluster's health", admin.health()).await?;
+    let unlisted = (health.leaderless_partitions as usize).saturating_sub(lost.len());
+    Ok((lost, unlisted))
+}
+
+async fn execute(admin: &Admin, recoveries: &mut [Recovery]) {
+    // Coordinators come last, because they write to the other partitions as soon as they start.
+    for is_coordinator in [false, true] {
+        stream::iter(recoveries.iter_mut().filter(|it| it.is_coordinator() == is_coordinator))
+            .for_each_concurrent(CONCURRENT_REQUESTS_MAX, |recovery| recovery.execute(admin))
+            .await;
+    }
+}
+
+/// Waits for the elections in the topics that were recovered completely, so that they are usable
+/// when the command exits.
+async fn wait_for_leaders(admin: &Admin, recoveries: &[Recovery]) {
+    let topics = recoveries.chunk_by(|a, b| a.topic == b.topic);
+    stream::iter(topics.filter(|all| all.iter().all(|it| it.recovered)))
+        .for_each_concurrent(CONCURRENT_REQUESTS_MAX, |all| async move {
+            if let Err(error) = admin.get_complete_topic(&all[0].topic).await {
+                output::notice(&format!("'{}' is not available yet: {error}", all[0].topic));
+            }
+        })
+        .await;
+}
+
+/// Returns the confirmation prompt, or `None` if there is nothing to do.
+fn describe(recoveries: &[Recovery]) -> Option<String> {
+    let planned = || recoveries.iter().filter(|it| it.from.is_some());
+    let topics: Vec<&str> = planned().map(|it| it.topic.as_str()).collect();
+    let silent: BTreeSet<u64> = planned().flat_map(|it| &it.silent_nodes).copied().collect();
+    (!topics.is_empty()).then(|| {
+        format!(
+            "resets {} to the best surviving copy, which is empty for {} of them{}",
+            count(topics.len(), "partition"),
+            planned().filter(|it| it.end_offset == Some(0)).count(),
+            describe_loss(&Vec::from_iter(silent), &topics)
+        )
+    })
+}
+
+fn recovery_table(recoveries: &[Recovery]) -> String {
+    if recoveries.is_empty() {
+        return "found no partition without a leader\n".to_owned();
+    }
+    let rows = recoveries.iter().map(|it| {
+        let state = if it.recovered { "recovered" } else { "planned" };
+        [
+            it.topic.clone(),
+            it.partition.to_string(),
+            or_dash(it.from),
+            or_dash(it.end_offset),
+            it.error.as_deref().unwrap_or(state).to_owned(),
+        ]
+    });
+    table(&["topic", "partition", "from node", "end offset", "state"], rows)
+}

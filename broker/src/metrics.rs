@@ -6,6 +6,7 @@ mod budget;
 mod conditions;
 mod groups;
 mod names;
+mod partitions;
 mod plain;
 mod process;
 mod queues;
@@ -31,6 +32,7 @@ pub use groups::GroupGauges;
 use groups::GroupSeries;
 use names::TopicSeries;
 pub use names::{GroupLag, SERIES_MAX, TopicTraffic};
+pub(crate) use partitions::PartitionFigures;
 pub use plain::{PLAIN_TYPE, plain};
 pub(crate) use queues::QueueFigures;
 use queues::QueueSeries;
@@ -196,6 +198,7 @@ pub struct Metrics {
     schedules: ScheduleSeries,
     schemas: SchemaSeries,
     queues: QueueSeries,
+    partitions: parking_lot::Mutex<PartitionFigures>,
     access: AccessSeries,
     conditions: ConditionSeries,
     budget: BudgetSeries,
@@ -265,6 +268,7 @@ impl Metrics {
             schedules: ScheduleSeries::default(),
             schemas: SchemaSeries::default(),
             queues: QueueSeries::default(),
+            partitions: parking_lot::Mutex::default(),
             access: AccessSeries::default(),
             conditions: ConditionSeries::default(),
             budget: BudgetSeries::default(),
@@ -626,6 +630,7 @@ impl Metrics {
         self.topics.register(&mut scraped, &figures.group_lags);
         self.transactions.register_figures(&mut scraped, self.topics.series_max);
         self.schedules.register_figures(&mut scraped);
+        self.partitions.lock().register(&mut scraped);
         self.queues.register_figures(&mut scraped, self.topics.series_max);
         let outcome = encode_registry(&mut text, &self.registry)
             .and_then(|()| encode_registry(&mut text, &scraped))
@@ -822,6 +827,8 @@ mod tests {
             ..ReplicaFigures::default()
         };
         metrics.topic("orders").produced(1);
+        let dead_letters = vec![("billing.dead-letter".to_owned(), 0, 1)];
+        metrics.set_partition_figures(PartitionFigures { missing_replicas: 0, dead_letters });
         metrics.set_partitions_without_offset([(("billing".into(), "orders".into()), 1)]);
         metrics.set_transaction_figures(TransactionFigures {
             open: vec![Default::default()],

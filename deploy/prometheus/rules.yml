@@ -40,8 +40,8 @@ groups:
           action: "broker-cli cluster health shows how many of its replicas are alive"
 
       - alert: HighwaterPublishingFails
-        # NOT_LEADER is expected after a leader change; clients retry automatically.
-        expr: sum by (job, reason) (rate(highwater_produce_failures_total{reason!="NOT_LEADER"}[5m])) > 0.1
+        # The excluded reasons are normal: a leader change, a conflict between writers, or an abort.
+        expr: sum by (job, reason) (rate(highwater_produce_failures_total{reason!~"NOT_LEADER|WRONG_OFFSET|WRITER_FENCED|PRODUCER_FENCED|TRANSACTION_ABORTED"}[5m])) > 0.1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -137,8 +137,9 @@ groups:
           action: "add workers, raise the topic's retention, or set the queue's retention to hold"
 
       - alert: HighwaterDeadLetters
-        # Compare with 30 minutes ago, or with 0 for a new topic: the first dead letter creates it.
-        expr: sum by (job, topic) (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}) - (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m) or 0 * max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}))) > 0
+        # Compare with the lowest count in 30 minutes, since retention lowers it, or with 0 for a new topic: the
+        # first dead letter creates it. The count of a large partition is an estimate, so the log must have grown too.
+        expr: sum by (job, topic) ((max by (job, topic, partition) (highwater_partition_dead_letters) unless max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m)) or (max by (job, topic, partition) (highwater_partition_dead_letters) - min by (job, topic, partition) (min_over_time(highwater_partition_dead_letters[30m])) and max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}) > max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m))) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} event(s) were dead-lettered to {{ $labels.topic }} in the last 30 minutes"
@@ -162,6 +163,14 @@ groups:
         annotations:
           summary: "one more failure would stop writes to {{ $value }} partition(s) of {{ $labels.job }}"
           action: "broker-cli cluster health lists the missing replicas"
+
+      - alert: HighwaterTooFewReplicas
+        expr: max by (job) (highwater_partitions_missing_replicas) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} internal or recovered partition(s) of {{ $labels.job }} have too few replicas"
+          action: "broker-cli cluster health names their topics; start or add nodes, and the replicas follow"
 
       - alert: HighwaterDiskFull
         expr: highwater_disk_reserve_whole == 0
@@ -223,7 +232,8 @@ groups:
 
       - alert: HighwaterElectionsGoOn
         # A restart causes a few seconds of elections. Two per minute for 30 minutes indicate a flapping node or link.
-        expr: sum by (job) (rate(highwater_elections_started_total[10m])) > 0.03
+        # Each new partition holds an election too, so the leader of an existing one must have changed.
+        expr: sum by (job) (rate(highwater_elections_started_total[10m])) > 0.03 and sum by (job) (changes((highwater_partition_leader_epoch > 0)[10m:1m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:

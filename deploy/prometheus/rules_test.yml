@@ -69,11 +69,15 @@ tests:
               summary: "orders/0 has no leader and accepts no writes"
               action: "broker-cli cluster health shows how many of its replicas are alive"
 
-  - name: publishing fails; NOT_LEADER does not fire
+  - name: publishing fails; normal rejections do not fire
     interval: 1m
     input_series:
       - {series: 'highwater_produce_failures_total{job="highwater",instance="n1",reason="DISK_FULL"}', values: '0+60x20'}
       - {series: 'highwater_produce_failures_total{job="highwater",instance="n1",reason="NOT_LEADER"}', values: '0+600x20'}
+      - {series: 'highwater_produce_failures_total{job="highwater",instance="n1",reason="WRONG_OFFSET"}', values: '0+600x20'}
+      - {series: 'highwater_produce_failures_total{job="highwater",instance="n1",reason="WRITER_FENCED"}', values: '0+600x20'}
+      - {series: 'highwater_produce_failures_total{job="highwater",instance="n1",reason="PRODUCER_FENCED"}', values: '0+600x20'}
+      - {series: 'highwater_produce_failures_total{job="highwater",instance="n1",reason="TRANSACTION_ABORTED"}', values: '0+600x20'}
     alert_rule_test:
       - {eval_time: 3m, alertname: HighwaterPublishingFails, exp_alerts: []}
       - eval_time: 15m
@@ -193,9 +197,12 @@ tests:
               summary: "p99 commit latency is 990ms on n1"
               action: "if fsync is fast on this node, check the network and the followers' disks"
 
-  - name: elections keep happening; a restart does not fire
+  - name: elections keep happening; a restart and new topics do not fire
     interval: 1m
     input_series:
+      - {series: 'highwater_partition_leader_epoch{job="highwater",instance="n1",topic="orders",partition="0"}', values: '1+4x60'}
+      - {series: 'highwater_partition_leader_epoch{job="highwater-c",instance="k1",topic="orders",partition="0"}', values: '1x60'}
+      - {series: 'highwater_elections_started_total{job="highwater-c",instance="k1"}', values: '0+4x60'}
       - {series: 'highwater_elections_started_total{job="highwater",instance="n1"}', values: '0+4x60'}
       - {series: 'highwater_elections_started_total{job="highwater-b",instance="m1"}', values: '0 300 300x58'}
     alert_rule_test:
@@ -373,11 +380,15 @@ tests:
               action: "add workers, raise the topic's retention, or set the queue's retention to hold"
       - {eval_time: 105m, alertname: HighwaterQueueMessagesExpired, exp_alerts: []}
 
-  - name: new dead letters fire, including a topic's first; old ones do not
+  - name: new dead letters fire, including a topic's first; old ones and markers do not
     interval: 1m
     input_series:
-      - {series: 'highwater_partition_high_watermark{job="highwater",instance="n1",topic="billing.dead-letter",partition="0"}', values: '_x40 2x60'}
-      - {series: 'highwater_partition_high_watermark{job="highwater",instance="n2",topic="billing.dead-letter",partition="0"}', values: '_x40 2x60'}
+      - {series: 'highwater_partition_dead_letters{job="highwater",instance="n1",topic="billing.dead-letter",partition="0"}', values: '_x40 2x60'}
+      - {series: 'highwater_partition_dead_letters{job="highwater",instance="n1",topic="audit.dead-letter",partition="0"}', values: '4x42 7x57'}
+      - {series: 'highwater_partition_dead_letters{job="highwater",instance="n1",topic="mail.dead-letter",partition="0"}', values: '9x70 0x10 3x18'}
+      - {series: 'highwater_partition_high_watermark{job="highwater",instance="n1",topic="mail.dead-letter",partition="0"}', values: '18+2x100'}
+      - {series: 'highwater_partition_high_watermark{job="highwater",instance="n1",topic="billing.dead-letter",partition="0"}', values: '_x40 4x60'}
+      - {series: 'highwater_partition_high_watermark{job="highwater",instance="n2",topic="billing.dead-letter",partition="0"}', values: '_x40 4x60'}
       - {series: 'highwater_partition_high_watermark{job="highwater",instance="n1",topic="audit.dead-letter",partition="0"}', values: '7x100'}
       - {series: 'highwater_partition_high_watermark{job="highwater",instance="n1",topic="orders",partition="0"}', values: '0+100x100'}
     alert_rule_test:
@@ -390,6 +401,29 @@ tests:
               summary: "2 event(s) were dead-lettered to billing.dead-letter in the last 30 minutes"
               action: "broker-cli consume TOPIC -o json prints them; their headers contain the error"
       - {eval_time: 80m, alertname: HighwaterDeadLetters, exp_alerts: []}
+      - eval_time: 90m
+        alertname: HighwaterDeadLetters
+        exp_alerts:
+          - exp_labels: {job: highwater, topic: mail.dead-letter, severity: warning}
+            exp_annotations:
+              summary: "3 event(s) were dead-lettered to mail.dead-letter in the last 30 minutes"
+              action: "broker-cli consume TOPIC -o json prints them; their headers contain the error"
+
+  - name: partitions lack replicas; a cluster that is growing does not fire
+    interval: 1m
+    input_series:
+      - {series: 'highwater_partitions_missing_replicas{job="highwater",instance="n1"}', values: '49x30'}
+      - {series: 'highwater_partitions_missing_replicas{job="highwater",instance="n2"}', values: '49x30'}
+      - {series: 'highwater_partitions_missing_replicas{job="highwater-b",instance="m1"}', values: '0x17 49x5 0x6'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: HighwaterTooFewReplicas, exp_alerts: []}
+      - eval_time: 20m
+        alertname: HighwaterTooFewReplicas
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: "49 internal or recovered partition(s) of highwater have too few replicas"
+              action: "broker-cli cluster health names their topics; start or add nodes, and the replicas follow"
 
   - name: a node restarts repeatedly; upgrades and other programs do not fire
     interval: 1m

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use litemap::LiteMap;
 
-use super::Service;
 use super::describe::DescribeFor;
+use super::{Isolation, Service, wire_offset};
 use crate::cluster::{GroupId, METADATA_GROUP};
-use crate::metrics::{ReplicaFigures, ScrapeFigures, TransactionFigures};
+use crate::groups::is_dead_letter_topic;
+use crate::metrics::{PartitionFigures, ReplicaFigures, ScrapeFigures, TransactionFigures};
 use crate::replica::PartitionHandle;
 
 /// The `topic` label of the metadata group's metrics.
@@ -31,6 +32,7 @@ impl Service {
         let view = self.node.shared_view();
         let (group_lags, transactions, queues) =
             futures::join!(self.group_lags(), self.transaction_metrics(), self.queue_metrics());
+        self.metrics.set_partition_figures(self.partition_metrics().await);
         self.metrics.set_queue_figures(queues);
         self.metrics.set_transaction_figures(transactions);
         let (disk, is_disk_full) = self.node.disk();
@@ -46,6 +48,30 @@ impl Service {
             disk,
             is_disk_full,
             group_lags,
+        }
+    }
+
+    async fn partition_metrics(&self) -> PartitionFigures {
+        let view = self.node.shared_view();
+        let (mut labels, mut logs) = (Vec::new(), Vec::new());
+        for topic in view.topics.values().filter(|topic| is_dead_letter_topic(&topic.name)) {
+            for (placement, partition) in topic.partitions.iter().zip(0_u32..) {
+                let leader = self.node.replica(placement.group).filter(PartitionHandle::is_leader);
+                if let Some(log) = leader {
+                    let offsets =
+                        wire_offset(log.log_start_offset())..wire_offset(log.high_watermark());
+                    labels.push((topic.name.clone(), partition));
+                    logs.push((placement.group, offsets));
+                }
+            }
+        }
+        let measured = labels.into_iter().zip(self.measure(&logs, Isolation::Committed).await);
+        let dead_letters =
+            measured.filter_map(|((topic, partition), it)| Some((topic, partition, it?.records)));
+        let missing = self.node.topics_missing_replicas();
+        PartitionFigures {
+            missing_replicas: missing.iter().map(|it| it.partitions as u64).sum(),
+            dead_letters: dead_letters.collect(),
         }
     }
 

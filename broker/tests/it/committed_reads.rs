@@ -3,6 +3,7 @@
 
 mod fixture;
 mod kafka;
+mod metrics;
 mod native;
 mod queues;
 mod web;

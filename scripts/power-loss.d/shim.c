@@ -179,7 +179,8 @@ static long on_open(long number, const long *a) {
 #endif
     }
     char name[PATH_BYTES];
-    if (!below_root(dirfd, path, name)) return CALL(SYS_openat, dirfd, path, flags, mode);
+    // An unnamed file does not survive a power loss.
+    if ((flags & O_TMPFILE) == O_TMPFILE || !below_root(dirfd, path, name)) return CALL(SYS_openat, dirfd, path, flags, mode);
     lock();
     struct stat before;
     int existed = CALL(SYS_newfstatat, dirfd, path, &before, 0) == 0;

@@ -6,6 +6,7 @@
 mod journaled;
 mod real;
 mod sim;
+mod syncfs;
 mod unsynced;
 
 use std::any::Any;

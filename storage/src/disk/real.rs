@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use rustix::fs::{Advice, FallocateFlags, SeekFrom};
 use rustix::io::retry_on_intr;
 
+use super::syncfs::{Syncfs, SyncfsKind};
 use super::{Disk, DiskFile, DiskSpace, InUse, check_range};
 use crate::mapping::Mapping;
 use crate::writeback;
@@ -36,9 +37,7 @@ const PARALLEL_WRITEBACK_FILES: RangeInclusive<usize> = 2..=32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileSystem {
     name: &'static str,
-    /// Whether `syncfs` reports every failed write. Overlayfs misses errors of the underlying file
-    /// system, and on most FUSE file systems `syncfs` is a no-op.
-    supports_syncfs: bool,
+    syncfs: Option<SyncfsKind>,
     /// Whether preallocated space can be overwritten without using more. Copy-on-write file systems
     /// need new space for each write, and ZFS preallocates nothing.
     reliable_preallocation: bool,
@@ -47,26 +46,25 @@ struct FileSystem {
 impl FileSystem {
     /// Looks up a file system by its `statfs` magic number.
     fn from_magic(magic: i64) -> Self {
-        let (name, supports_syncfs, reliable_preallocation) = match magic {
-            0xEF53 => ("ext4", true, true),
-            0x5846_5342 => ("xfs", true, true),
-            0x0102_1994 => ("tmpfs", false, true),
-            0x9123_683E => ("btrfs", false, false),
-            0x2FC1_2FC1 => ("zfs", false, false),
-            0xF2F5_2010 => ("f2fs", false, false),
-            0x794C_7630 => ("overlayfs", false, false),
-            0x6573_5546 => ("fuse", false, false),
-            0x6969 => ("nfs", false, false),
-            _ => ("unknown", false, false),
+        let (name, syncfs, reliable_preallocation) = match magic {
+            0xEF53 => ("ext4", Some(SyncfsKind::Ext4), true),
+            0x5846_5342 => ("xfs", Some(SyncfsKind::Xfs), true),
+            0x0102_1994 => ("tmpfs", None, true),
+            0x9123_683E => ("btrfs", None, false),
+            0x2FC1_2FC1 => ("zfs", None, false),
+            0xF2F5_2010 => ("f2fs", None, false),
+            0x794C_7630 => ("overlayfs", None, false),
+            0x6573_5546 => ("fuse", None, false),
+            0x6969 => ("nfs", None, false),
+            _ => ("unknown", None, false),
         };
-        Self { name, supports_syncfs, reliable_preallocation }
+        Self { name, syncfs, reliable_preallocation }
     }
 }
 
 /// The machine's file systems. Clones share their per-file-system state.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
-    syncfs: bool,
     anchors: Arc<Mutex<Vec<Arc<SyncfsAnchor>>>>,
 }
 
@@ -77,13 +75,19 @@ struct SyncfsAnchor {
     device: u64,
     dir: File,
     kind: FileSystem,
+    syncfs: Option<Syncfs>,
     sync_latch: SyncLatch,
 }
 
 impl SyncfsAnchor {
+    fn supports_syncfs(&self) -> bool {
+        self.syncfs.as_ref().is_some_and(|syncfs| syncfs.prepare(&self.dir))
+    }
+
     /// Makes everything on the file system durable.
     fn sync(&self) -> io::Result<()> {
-        self.sync_latch.run(|| Ok(retry_on_intr(|| rustix::fs::syncfs(&self.dir))?))
+        let syncfs = self.syncfs.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        self.sync_latch.run(|| syncfs.run(&self.dir))
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
@@ -115,7 +119,7 @@ impl SyncLatch {
 impl RealDisk {
     /// Creates a handle to the machine's file systems.
     pub fn new() -> Self {
-        Self { syncfs: syncfs_reports_errors(), anchors: Arc::default() }
+        Self { anchors: Arc::default() }
     }
 
     fn file(&self, file: File, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
@@ -131,17 +135,15 @@ impl RealDisk {
         }
         let dir = open_dir(dir)?;
         let kind = FileSystem::from_magic(rustix::fs::fstatfs(&dir)?.f_type & 0xFFFF_FFFF);
-        let anchor = Arc::new(SyncfsAnchor { device, dir, kind, sync_latch: SyncLatch::default() });
+        let syncfs = kind.syncfs.and_then(|kind| Syncfs::new(kind, device, &dir));
+        let anchor =
+            Arc::new(SyncfsAnchor { device, dir, kind, syncfs, sync_latch: SyncLatch::default() });
         anchors.push(Arc::clone(&anchor));
         Ok(anchor)
     }
 
     fn anchor_for_dir(&self, dir: &Path) -> io::Result<Arc<SyncfsAnchor>> {
         self.anchor(open_dir(dir)?.metadata()?.dev(), dir)
-    }
-
-    fn supports_syncfs(&self, anchor: &SyncfsAnchor) -> bool {
-        self.syncfs && anchor.kind.supports_syncfs
     }
 
     /// Returns the file systems of `files` and `dirs` if all of them support `syncfs`.
@@ -167,7 +169,7 @@ impl RealDisk {
                 syncfs_targets.push(anchor);
             }
         }
-        let all_support_syncfs = syncfs_targets.iter().all(|anchor| self.supports_syncfs(anchor));
+        let all_support_syncfs = syncfs_targets.iter().all(|anchor| anchor.supports_syncfs());
         Ok(all_support_syncfs.then_some(syncfs_targets))
     }
 }
@@ -242,7 +244,7 @@ impl Disk for RealDisk {
 
     fn sync_tree(&self, root: &Path) -> io::Result<bool> {
         let anchor = self.anchor_for_dir(root)?;
-        if !self.supports_syncfs(&anchor) {
+        if !anchor.supports_syncfs() {
             return Ok(false);
         }
         anchor.sync().map(|()| true)
@@ -415,18 +417,6 @@ fn write_zeroes(file: &File, from: u64, to: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns true on Linux 5.8 and later. Before that, `syncfs` could swallow write errors.
-fn syncfs_reports_errors() -> bool {
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    kernel_version(&release).is_some_and(|version| version >= (5, 8))
-}
-
-/// Parses the major and minor version from a release such as "6.1.0-18-amd64".
-fn kernel_version(release: &str) -> Option<(u32, u32)> {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse::<u32>);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -513,10 +503,10 @@ mod tests {
     #[test]
     fn file_system_guarantees_follow_the_type() {
         let lookup = |magic| FileSystem::from_magic(magic);
-        assert!(lookup(0xEF53).supports_syncfs && lookup(0x5846_5342).supports_syncfs);
+        assert!(lookup(0xEF53).syncfs.is_some() && lookup(0x5846_5342).syncfs.is_some());
         // Tmpfs, btrfs, ZFS, overlayfs, FUSE, and an unknown type.
         let others = [0x0102_1994, 0x9123_683E, 0x2FC1_2FC1, 0x794C_7630, 0x6573_5546, 1];
-        assert!(others.iter().all(|magic| !lookup(*magic).supports_syncfs));
+        assert!(others.iter().all(|magic| lookup(*magic).syncfs.is_none()));
         assert!(others[1..].iter().all(|magic| !lookup(*magic).reliable_preallocation));
         assert!(
             [0xEF53, 0x5846_5342, 0x0102_1994]
@@ -565,12 +555,5 @@ mod tests {
             assert!(first.join().unwrap().is_err());
         });
         assert!(sync_latch.run(|| Ok(())).is_err(), "later syncs must fail too");
-    }
-
-    #[test]
-    fn kernel_versions_are_parsed() {
-        assert_eq!(kernel_version("6.18.44-fc"), Some((6, 18)));
-        assert_eq!(kernel_version("5.4"), Some((5, 4)));
-        assert_eq!(kernel_version("unknown"), None);
     }
 }

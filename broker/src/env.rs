@@ -15,6 +15,8 @@ use rand::{RngCore, SeedableRng};
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
 
+use crate::cgroup;
+
 /// Reads time. Durations and timeouts use [`Clock::monotonic`]; only record timestamps use
 /// [`Clock::wall_ms`].
 pub trait Clock: Send + Sync + Debug {
@@ -172,12 +174,10 @@ pub fn spawn_thread(
 
 /// Returns the smaller of the cgroup memory limit and the machine's memory, if either is known.
 pub fn memory_bytes() -> Option<u64> {
-    let number = |path: &str| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok();
-    let cgroup_limits =
-        ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+    let cgroup_limit = cgroup::memory_limit(|path| std::fs::read_to_string(path).ok());
     let machine = std::fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.as_deref().and_then(parse_total_memory);
-    cgroup_limits.iter().filter_map(|path| number(path)).chain(machine).min()
+    cgroup_limit.into_iter().chain(machine).min()
 }
 
 /// Parses the `MemTotal` line of `/proc/meminfo`, and returns the size in bytes.

@@ -19,6 +19,7 @@
 mod access;
 mod broker;
 mod budget;
+mod cgroup;
 pub mod cluster;
 pub mod config;
 mod coordinator;

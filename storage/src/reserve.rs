@@ -27,6 +27,8 @@ pub struct DiskReserve {
     polls_free_space: bool,
     state: Mutex<ReserveState>,
     release_calls: AtomicU64,
+    /// The number of running calls to [`Self::lend`].
+    loans: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -47,7 +49,8 @@ impl DiskReserve {
                 .io_context("check the free space in", dir)?
                 .is_some();
         let (path, release_calls) = (dir.join(FILE_NAME), AtomicU64::new(0));
-        let reserve = Self { disk, path, bytes, polls_free_space, state, release_calls };
+        let loans = AtomicU64::new(0);
+        let reserve = Self { disk, path, bytes, polls_free_space, state, release_calls, loans };
         match reserve.refill() {
             Err(error) if !error.is_disk_full() => Err(error),
             _ => Ok(reserve),
@@ -96,6 +99,20 @@ impl DiskReserve {
     /// Frees the reserved space. Returns false if there was none to free.
     pub fn release(&self) -> bool {
         self.release_calls.fetch_add(1, Ordering::Relaxed);
+        self.free()
+    }
+
+    /// Frees the reserved space for `work`, which needs space in order to free more.
+    /// [`Self::refill`] does not take it back until `work` returns.
+    pub fn lend<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.loans.fetch_add(1, Ordering::Relaxed);
+        self.free();
+        let outcome = work();
+        self.loans.fetch_sub(1, Ordering::Relaxed);
+        outcome
+    }
+
+    fn free(&self) -> bool {
         let mut state = self.state.lock();
         if !state.is_intact || self.bytes == 0 {
             return false;
@@ -126,6 +143,10 @@ impl DiskReserve {
         }
         if state.is_intact {
             return Ok(());
+        }
+        if self.loans.load(Ordering::Relaxed) > 0 {
+            let lent: io::Result<()> = Err(io::ErrorKind::StorageFull.into());
+            return lent.io_context("allocate space in", &self.path);
         }
         if self.disk.exists(&self.path) {
             let file = self.disk.open(&self.path, 0).io_context("open", &self.path)?;
@@ -192,6 +213,17 @@ mod tests {
         disk.set_capacity(None);
         reserve.refill().unwrap();
         assert!(reserve.is_intact());
+    }
+
+    #[test]
+    fn lent_reserve_is_not_refilled() {
+        let disk = SimDisk::new(1);
+        disk.create_dir_all(Path::new("data")).unwrap();
+        let reserve = DiskReserve::open(Arc::new(disk.clone()), Path::new("data"), 1_000).unwrap();
+        assert!(reserve.lend(|| reserve.refill()).unwrap_err().is_disk_full());
+        assert!(!reserve.is_intact());
+        reserve.refill().unwrap();
+        assert_eq!((reserve.is_intact(), reserve.requests()), (true, 0));
     }
 
     #[test]

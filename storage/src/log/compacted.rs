@@ -16,6 +16,7 @@ mod scrub;
 mod tests;
 mod writer;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -188,21 +189,21 @@ impl Compacted {
             "the replacement was staged for a different compacted part"
         );
         let manifest = staged.manifest().clone();
-        let segments = manifest
-            .segments
-            .iter()
-            .map(|info| open_segment(&*shared.disk, &shared.dir, info))
-            .collect::<Result<Vec<_>, StorageError>>()?;
+        let old = shared.state();
+        let files = old.infos().iter().map(|info| info.file);
+        let mut replaced: BTreeMap<_, _> = files.zip(&old.segments).collect();
+        let open = |info: &CompactedSegment| match replaced.remove(&info.file) {
+            Some(kept) => Ok(Arc::clone(kept)),
+            None => open_segment(&*shared.disk, &shared.dir, info),
+        };
+        let segments = manifest.segments.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         // Even if the write fails, the manifest may list these files from here on.
         staged.keep_files();
         manifest.store(&*shared.disk, &shared.dir)?;
-        let old = {
-            let mut state = shared.state.write();
-            let new = State { version: state.version + 1, manifest: Some(manifest), segments };
-            std::mem::replace(&mut *state, Arc::new(new))
-        };
-        shared.open.unregister(old.segments.iter());
-        for segment in &old.segments {
+        let new = State { version: old.version + 1, manifest: Some(manifest), segments };
+        *shared.state.write() = Arc::new(new);
+        shared.open.unregister(replaced.values().copied());
+        for segment in replaced.values() {
             segment.retire();
             // Best effort: the manifest no longer lists the file, so `open` removes it.
             let _ = shared.disk.remove_file(&segment.path);

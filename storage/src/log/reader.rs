@@ -57,6 +57,20 @@ impl LogReader {
         self.shared.state.read().segments.iter().map(|entry| entry.info).collect()
     }
 
+    /// Returns the last of [`Self::segments`], which receives the appends.
+    pub fn active_segment(&self) -> Option<SegmentInfo> {
+        self.shared.state.read().segments.back().map(|entry| entry.info)
+    }
+
+    /// Removes the files that the log keeps for future segments. Best effort: the next `open`
+    /// removes leftovers.
+    pub fn remove_spares(&self) {
+        let spares = std::mem::take(&mut *self.shared.spares.lock());
+        for spare in spares {
+            let _ = self.shared.disk.remove_file(spare.path());
+        }
+    }
+
     /// The position of the first retained entry.
     pub fn start(&self) -> LogStart {
         self.shared.state.read().start

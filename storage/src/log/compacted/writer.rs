@@ -207,6 +207,41 @@ impl CompactedWriter {
         Ok(())
     }
 
+    /// Stages the entries so far as a replacement of everything before `offset`, so that its space
+    /// is freed before the rest is written. The result must be installed before the writer stages
+    /// another.
+    ///
+    /// `offset` is the end of a segment, and `end` is where the log continues. Returns `None` if
+    /// they do not match the compacted part, which was then replaced concurrently.
+    pub fn stage_prefix(
+        &mut self,
+        offset: u64,
+        end: LogStart,
+        next_horizon_ms: i64,
+    ) -> Result<Option<StagedCompaction>, StorageError> {
+        if let Some(segment) = self.current.take() {
+            self.seal(segment)?;
+        }
+        let shared = Arc::clone(self.files.shared());
+        shared.sync_dirs()?;
+        let state = shared.state();
+        let rest = state.infos().iter().filter(|info| info.end_offset > offset);
+        let old = state.manifest.as_ref();
+        let manifest = CompactedManifest {
+            segments: self.sealed.iter().chain(rest).copied().collect(),
+            end,
+            // The rest may still hold superseded entries.
+            cleaned_to: old.map_or(0, |old| old.cleaned_to),
+            next_horizon_ms: old.map_or(i64::MAX, |old| old.next_horizon_ms).min(next_horizon_ms),
+        };
+        if state.version != self.version || !manifest.is_sound() {
+            return Ok(None);
+        }
+        self.version += 1;
+        let files = std::mem::replace(&mut self.files, UnlistedFiles::new(shared));
+        Ok(Some(StagedCompaction { files, version: state.version, manifest }))
+    }
+
     /// Makes the files durable and returns them as a staged replacement. Installing it drops every
     /// entry before `end` that was not appended.
     pub fn finish(

@@ -1,17 +1,26 @@
 //! Balances load across nodes: replicas on an operator's request, leaders automatically.
 //!
 //! `placement` computes the plan, and `reassignment` executes it a few partitions at a time.
+//! Leadership leaves a full disk, and goes only to nodes that are ready and have space.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use futures::{StreamExt, stream};
 
 use super::metadata::Metadata;
 use super::node::Node;
 use super::placement::{self, Loads};
 use super::{GroupId, NodeId};
 use crate::error::BrokerError;
+use crate::join::join_all;
 
 /// Delay between leadership transfers, to spread out elections and client redirects.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between checks for a full disk.
+const FULL_DISK_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum concurrent transfers away from a full disk. Each may wait for a queue's hand-off.
+const FULL_DISK_TRANSFERS_MAX: usize = 64;
 /// Maximum number of moves that one call starts. A later call continues with the rest.
 const MOVES_PER_CALL_MAX: usize = 1_000;
 
@@ -94,12 +103,17 @@ impl Node {
     }
 
     async fn transfer_to_preferred_leaders(&self) {
+        let mut declining = BTreeSet::new();
         for (group, preferred) in preferred_elsewhere(&self.metadata(), self.id()) {
             let Some(replica) = self.engine().get(group) else { continue };
             if !replica.is_leader()
-                || !self.is_alive(preferred)
+                || declining.contains(&preferred)
                 || !replica.status().in_sync.contains(&preferred)
             {
+                continue;
+            }
+            if !self.accepts_leadership(preferred).await {
+                declining.insert(preferred);
                 continue;
             }
             if let Err(error) = replica.transfer_leadership(preferred).await {
@@ -111,6 +125,68 @@ impl Node {
             }
         }
     }
+
+    /// Whether clients could not use a partition that this node leads. A load balancer does not
+    /// route to a node that is not ready, even if some of its replicas are in sync.
+    pub(super) fn declines_leadership(&self) -> bool {
+        self.is_stopping()
+            || !self.is_caught_up()
+            || self.replicas_behind() != Some(0)
+            || self.unconfirmed_reason().is_some()
+            || self.engine().is_disk_nearly_full()
+    }
+
+    /// Hands over this node's leaderships whenever its disk is full, until the node stops.
+    pub(super) async fn full_disk_loop(self) {
+        let work = async {
+            loop {
+                tokio::time::sleep(FULL_DISK_INTERVAL).await;
+                if self.is_disk_full() {
+                    self.leave_full_disk().await;
+                }
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = self.inner.cancel.cancelled() => {}
+        }
+    }
+
+    async fn leave_full_disk(&self) {
+        let mut led = self.engine().all();
+        led.retain(|(_, replica)| replica.is_leader() && replica.has_peers());
+        if led.is_empty() {
+            return;
+        }
+        let mut requests = Vec::new();
+        for node in self.shared_view().nodes.values().map(|node| node.id) {
+            requests.push(async move { self.accepts_leadership(node).await.then_some(node) });
+        }
+        let accepting: BTreeSet<NodeId> = join_all(requests).await.into_iter().flatten().collect();
+        let mut transfers = Vec::new();
+        for (turn, (group, replica)) in led.into_iter().enumerate() {
+            let members = replica.members();
+            let voters: Vec<NodeId> =
+                members.voters.iter().filter_map(|id| members.nodes.get(id)).copied().collect();
+            let in_sync = replica.status().in_sync;
+            let is_able = |node| accepting.contains(&node) && in_sync.contains(&node);
+            let Some(to) = successor(&voters, is_able, turn) else { continue };
+            transfers.push(async move {
+                match replica.transfer_leadership(to).await {
+                    Ok(_) => tracing::info!(group, to, "moving leadership off the full disk"),
+                    Err(error) => tracing::debug!(group, %error, "cannot transfer leadership"),
+                }
+            });
+        }
+        stream::iter(transfers).buffer_unordered(FULL_DISK_TRANSFERS_MAX).count().await;
+    }
+}
+
+/// Chooses among the able voters in turn. Returns `None` unless they are a majority: a new leader
+/// could then commit nothing, and producers would get timeouts instead of `DISK_FULL`.
+fn successor(voters: &[NodeId], is_able: impl Fn(NodeId) -> bool, turn: usize) -> Option<NodeId> {
+    let able: Vec<NodeId> = voters.iter().copied().filter(|node| is_able(*node)).collect();
+    (able.len() > voters.len() / 2).then(|| able[turn % able.len()])
 }
 
 /// Returns the Raft groups whose preferred leader is another node, with that node. Skips partitions
@@ -132,6 +208,16 @@ mod tests {
 
     use super::*;
     use crate::cluster::{PartitionView, TopicView};
+
+    #[test]
+    fn leadership_is_spread_over_able_voters_if_they_are_a_majority() {
+        assert_eq!(
+            [0, 1].map(|turn| successor(&[1, 2, 3], |it| it != 1, turn)),
+            [Some(2), Some(3)]
+        );
+        assert_eq!(successor(&[1, 2, 3], |it| it == 3, 0), None);
+        assert_eq!(successor(&[1, 2], |it| it == 2, 0), None);
+    }
 
     #[test]
     fn leader_balancing_skips_draining_nodes_and_moving_partitions() {

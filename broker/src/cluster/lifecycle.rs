@@ -23,7 +23,6 @@ use super::bootstrap::{self, BootstrapOutcome, Bootstrapper};
 use super::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::fences::Fences;
 use super::finalization::{FINALIZE_AFTER_MS, RollbackTimer};
-use super::full_disk::FullDisk;
 use super::in_sync::Announcements;
 use super::joined::JoinRecord;
 use super::leadership::Leadership;
@@ -164,8 +163,6 @@ impl Node {
             foreign_clusters: Mutex::default(),
             fences,
             replicas_behind: Mutex::default(),
-            reserve,
-            full_disk: FullDisk::default(),
             stopping: watch::Sender::new(false),
             fault,
             misconfigured: AtomicBool::new(false),
@@ -208,6 +205,7 @@ impl Node {
         tasks.spawn(self.clone().lease_loop());
         tasks.spawn(self.clone().tombstone_expiry_loop());
         tasks.spawn(self.clone().leader_balance_loop());
+        tasks.spawn(self.clone().full_disk_loop());
     }
 
     /// Fills the address book with the nodes known at bootstrap or join. These are the only
@@ -614,7 +612,6 @@ impl Node {
                 () = tokio::time::sleep(interval) => {}
                 () = self.inner.cancel.cancelled() => return,
             }
-            self.check_disk_full();
             self.update_clock_quorum();
             // Report liveness only while the worker threads make progress.
             let ticks_before = std::mem::replace(&mut ticks, self.engine().ticks());

@@ -105,6 +105,7 @@ impl Node {
             metadata_index: metadata.applied_index,
             problems: self.own_problems(),
             is_stopping: self.is_stopping(),
+            declines_leadership: self.declines_leadership(),
         }
     }
 

@@ -19,7 +19,6 @@ mod fences;
 mod fencing;
 mod finalization;
 mod foreign_clusters;
-mod full_disk;
 pub(crate) mod group_config;
 mod in_sync;
 mod instances;

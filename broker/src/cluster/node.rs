@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use highwater_proto::internal;
-use highwater_storage::{DiskReserve, DiskSpace, Identity};
+use highwater_storage::{DiskSpace, Identity};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +18,6 @@ use super::addresses::AddressBook;
 use super::confirmation_state::Confirmation;
 use super::fences::Fences;
 use super::finalization::RollbackTimer;
-use super::full_disk::FullDisk;
 use super::in_sync::Announcements;
 use super::leadership::Leadership;
 use super::local_replicas::LocalReplicas;
@@ -56,8 +55,6 @@ pub(super) struct Inner {
     pub(super) fences: Fences,
     /// Number of replicas still catching up after startup. Written by `startup_sync`.
     pub(super) replicas_behind: Mutex<Option<usize>>,
-    pub(super) reserve: Arc<DiskReserve>,
-    pub(super) full_disk: FullDisk,
     pub(super) stopping: watch::Sender<bool>,
     pub(super) fault: watch::Sender<Option<String>>,
     /// Whether `fault` was caused by the configuration.

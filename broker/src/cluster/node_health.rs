@@ -49,14 +49,6 @@ impl Node {
         Silence { duration: silence.unwrap_or(peers.uptime()), is_since_start: silence.is_none() }
     }
 
-    /// Whether writes fail for lack of space. Also called periodically, to timestamp each failure.
-    pub(super) fn check_disk_full(&self) -> bool {
-        let now = self.inner.deps.clock.monotonic();
-        let free_bytes = || self.disk().0.map(|space| space.free_bytes);
-        self.inner.full_disk.update(self.inner.reserve.requests(), now, free_bytes)
-            || self.engine().is_disk_full()
-    }
-
     pub(crate) fn is_stopping(&self) -> bool {
         *self.inner.stopping.borrow()
     }
@@ -66,7 +58,7 @@ impl Node {
         let is_starting = !self.is_caught_up() || self.replicas_behind() != Some(0);
         let checks = [
             (
-                self.check_disk_full(),
+                self.is_disk_full(),
                 "its disk is full: publishing to it is refused until space is freed",
             ),
             (self.is_stopping(), "it is shutting down"),
@@ -127,6 +119,15 @@ impl Node {
             }
         });
         join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    /// Whether a node responds, is ready and has disk space.
+    pub(crate) async fn accepts_leadership(&self, node: NodeId) -> bool {
+        let view = self.shared_view();
+        let Some(found) = view.nodes.get(&node) else { return false };
+        let response = self.fetch_node_health(node, &found.internal_address);
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok().flatten();
+        response.is_some_and(|response| !response.declines_leadership)
     }
 
     async fn fetch_node_health(&self, node: NodeId, address: &str) -> Option<GetMembersResponse> {

@@ -5,6 +5,7 @@ use tokio::sync::mpsc;
 use super::node::Node;
 use super::topic_config::{self, TopicConfig};
 use super::view::TopicView;
+use crate::internal_topics::is_internal;
 use crate::replica::{CompactionTriggers, PartitionSettings, SettingsRequest};
 
 /// Returns the settings of a topic's replicas.
@@ -30,6 +31,7 @@ impl Node {
         let triggers = CompactionTriggers {
             dirty_ratio_min: topic_config::dirty_ratio_min(&topic.config),
             lag_ms_max: topic_config::max_compaction_lag_ms(&topic.config),
+            measures_gain: is_internal(&topic.name) && TopicConfig::read(&topic.config).compact,
         };
         for replica in topic.partitions.iter().filter_map(|it| self.engine().get(it.group)) {
             replica.set_compaction_triggers(triggers);

@@ -104,7 +104,9 @@ impl Node {
                     FinishReassignment { group_id: group, reassignments: partition.reassignments };
                 self.propose_metadata(command(Command::FinishReassignment(finish))).await?;
                 tracing::info!(group, "partition reassignment finished");
-                if let Some((_, preferred)) = partition.target.first() {
+                if let Some((_, preferred)) = partition.target.first()
+                    && self.accepts_leadership(*preferred).await
+                {
                     // Leader balancing retries if this fails.
                     let _ = replica.transfer_leadership(*preferred).await;
                 }

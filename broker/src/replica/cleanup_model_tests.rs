@@ -14,7 +14,7 @@ use highwater_storage::{Disk, SimDisk, StagedCompaction};
 use proptest::prelude::*;
 
 use super::compaction_policy::CompactionTriggers;
-use super::compactor::CompactionPlan;
+use super::compactor::{CompactionPlan, PassError};
 use super::core::{Conditions, Core, Effects, NewCore, Proposal, ProposalBody};
 use super::options::PartitionSettings;
 use super::retention::tests::config;
@@ -34,6 +34,8 @@ enum Step {
     Compaction,
     /// A pass during which retention runs, and whose discard is still under way when it ends.
     CompactionAroundRetention,
+    /// A pass that installs each segment, and is interrupted after this many.
+    CompactionInSteps(u8),
     Restart,
 }
 
@@ -138,6 +140,26 @@ impl Partition {
         Some(plan.unwrap()?.execute(&reader, 4 * 24, [1, 2], &mut || Ok(())).unwrap().0)
     }
 
+    fn compact_in_steps(&mut self, mut steps: u8) {
+        let (reader, view) = (self.core.partition_reader(), self.core.view());
+        let (mut sealed, settings) = (reader.log.segments(), self.settings);
+        sealed.pop();
+        let plan =
+            CompactionPlan::if_due(&reader, &sealed, &settings, self.triggers, view, self.now_ms);
+        let Some(plan) = plan.unwrap() else { return };
+        let mut install = |staged: StagedCompaction| -> Result<(), PassError> {
+            steps = steps.checked_sub(1).ok_or(PassError::Stopped)?;
+            let mut effects = Effects::default();
+            let is_installed = self.core.install_compacted(staged, &mut effects);
+            self.finish(effects);
+            is_installed.then_some(()).ok_or(PassError::Stopped)
+        };
+        let rest =
+            plan.execute_in_steps(&reader, 4 * 24, [1, 2], &mut || Ok(()), Some(&mut install));
+        let outcome = rest.and_then(|(staged, _)| install(staged));
+        assert!(matches!(outcome, Ok(()) | Err(PassError::Stopped)), "{outcome:?}");
+    }
+
     fn log_start(&self) -> u64 {
         self.core.view().log_start_offset
     }
@@ -185,6 +207,7 @@ impl Partition {
                     self.core.install_compacted(staged, &mut effects);
                 }
             }
+            Step::CompactionInSteps(steps) => self.compact_in_steps(*steps),
             Step::Restart => {
                 let hard_state = self.core.hard_state();
                 drop(self.core);
@@ -246,7 +269,10 @@ fn configure() -> impl Strategy<Value = Step> {
             min_compaction_lag_ms,
             ..PartitionSettings::default()
         };
-        Step::Configure(settings, CompactionTriggers { dirty_ratio_min, lag_ms_max })
+        Step::Configure(
+            settings,
+            CompactionTriggers { dirty_ratio_min, lag_ms_max, ..Default::default() },
+        )
     })
 }
 
@@ -260,6 +286,7 @@ fn step() -> impl Strategy<Value = Step> {
         5 => Just(Step::Retention),
         3 => Just(Step::Compaction),
         2 => Just(Step::CompactionAroundRetention),
+        3 => (1..5_u8).prop_map(Step::CompactionInSteps),
         1 => Just(Step::Restart),
     ]
 }
@@ -279,7 +306,7 @@ proptest! {
             compact: true,
             ..partition.settings
         };
-        let deadline = CompactionTriggers { dirty_ratio_min: 1.0, lag_ms_max: Some(1_000) };
+        let deadline = CompactionTriggers { dirty_ratio_min: 1.0, lag_ms_max: Some(1_000), ..Default::default() };
         partition = partition.run(&Step::Configure(compact, deadline)).settled();
         let left = partition.read();
         let keys: BTreeSet<u8> = left.values().map(|record| record.key).collect();

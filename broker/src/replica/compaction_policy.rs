@@ -12,18 +12,20 @@ use super::options::PartitionSettings;
 /// Interval at which a waiting compactor checks whether the node is stopping.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The conditions that start a pass over a compacted partition. Either one is enough.
+/// The conditions that start a pass over a compacted partition. Any one is enough.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct CompactionTriggers {
     /// The share of the partition's bytes that is not compacted yet.
     pub(crate) dirty_ratio_min: f64,
     /// The age of the oldest record that is not compacted yet, in milliseconds of append time.
     pub(crate) lag_ms_max: Option<i64>,
+    /// Whether sweeps measure how much a pass would free, and start one if that is enough.
+    pub(crate) measures_gain: bool,
 }
 
 impl Default for CompactionTriggers {
     fn default() -> Self {
-        Self { dirty_ratio_min: 0.5, lag_ms_max: None }
+        Self { dirty_ratio_min: 0.5, lag_ms_max: None, measures_gain: false }
     }
 }
 
@@ -59,16 +61,21 @@ impl SettingsSource {
         stopping: &StopSignal,
     ) -> bool {
         let Some(requests) = self.0.get() else { return true };
-        let (response, mut current) = oneshot::channel();
+        let (response, current) = oneshot::channel();
         if requests.try_send(SettingsRequest { group, response }).is_err() {
             return false;
         }
-        while !stopping.wait(POLL_INTERVAL) {
-            match current.try_recv() {
-                Err(TryRecvError::Empty) => {}
-                outcome => return outcome.is_ok_and(|current| current == *settings),
-            }
-        }
-        false
+        receive(current, stopping).is_some_and(|current| current == *settings)
     }
+}
+
+/// Blocks until the response arrives. Returns `None` if its sender is dropped or the node stops.
+pub(super) fn receive<T>(mut response: oneshot::Receiver<T>, stopping: &StopSignal) -> Option<T> {
+    while !stopping.wait(POLL_INTERVAL) {
+        match response.try_recv() {
+            Err(TryRecvError::Empty) => {}
+            outcome => return outcome.ok(),
+        }
+    }
+    None
 }

@@ -11,28 +11,35 @@
 //! A pass stops at the stable offset and drops all aborted batches, so the compacted part holds only
 //! committed records. The same thread saves the index of aborted transactions of every replica.
 //!
+//! If the disk has no room for a whole copy, the pass installs its result one segment at a time.
+//!
 //! A partition keeps its compacted part when compaction is turned off. Passes then only drop what
 //! lies below the log start offset, because no other code can shorten that part.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::batch::{BatchError, BatchHeader, BatchView, CompactRecord, Compression};
-use highwater_storage::{SegmentInfo, StagedCompaction, StorageError, StoredEntry};
+use highwater_storage::{
+    CompactedWriter, LogStart, SegmentInfo, StagedCompaction, StorageError, StoredEntry,
+};
 use tokio::sync::oneshot;
 
 use super::background::StopSignal;
 use super::cleaner::{Cleaner, offset_of};
-use super::compaction_policy::{CompactionTriggers, SettingsSource};
+use super::compaction_policy::{CompactionTriggers, SettingsSource, receive};
 use super::core::ReplicaView;
 use super::envelope::MalformedEntry;
+use super::full_disk::DiskMonitor;
 use super::handle::PartitionHandle;
 use super::input::{Input, Queue};
 use super::key_map::KeyMap;
 use super::marker_entry::is_marker;
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
+use super::reclaim::Sweeper;
 use super::visibility::Visibility;
 use crate::env::Clock;
 use crate::metrics::Metrics;
@@ -43,6 +50,14 @@ const STEP_BYTES: u64 = 1 << 20;
 
 /// Minimum working time between sleeps. Shorter sleeps would mostly be timer slack.
 const WORK_MIN: Duration = Duration::from_millis(2);
+
+/// Free space that a pass leaves for Raft's own writes.
+const FREE_BYTES_FLOOR: u64 = 2 << 20;
+/// How often, and how many times, a pass checks whether the files that it replaced are gone.
+const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const REMOVAL_POLLS_MAX: u32 = 50;
+/// The space that an entry takes in addition to its payload.
+const FRAME_HEADER_BYTES: u64 = 80;
 
 /// The configuration of a node's compactor.
 #[derive(Clone, Debug)]
@@ -55,6 +70,7 @@ pub(super) struct CompactorConfig {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) cluster_clock: Arc<ClusterClock>,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) disk: Arc<DiskMonitor>,
     pub(super) settings_source: SettingsSource,
 }
 
@@ -71,13 +87,14 @@ pub(super) fn run(
     replicas: impl Fn() -> Option<Vec<PartitionHandle>>,
     stopping: &StopSignal,
 ) {
-    let mut passes = 0;
+    let mut compactor = Compactor { config, stopping, passes: 0 };
+    let mut sweeper = Sweeper::default();
     while !stopping.wait(config.check_interval) {
         let Some(replicas) = replicas() else { return };
-        for replica in replicas {
-            passes += 1;
-            save_aborted_index(&replica, stopping);
-            match compact_if_due(&replica, config, passes, stopping) {
+        for replica in &replicas {
+            save_aborted_index(replica, stopping);
+            let triggers = *replica.shared.compaction_triggers.lock();
+            match compactor.compact_if_due(replica, triggers) {
                 Ok(()) => {}
                 Err(PassError::Stopped) => return,
                 Err(error) => {
@@ -86,6 +103,7 @@ pub(super) fn run(
                 }
             }
         }
+        sweeper.check(&mut compactor, &replicas);
     }
 }
 
@@ -117,57 +135,188 @@ pub(super) enum PassError {
     Batch { base_offset: u64, source: BatchError },
     #[error(transparent)]
     Marker(#[from] MalformedEntry),
+    #[error("the disk has no room for the retained records of one segment")]
+    NoRoom,
+    #[error("the replica or its settings changed during the pass")]
+    Outdated,
     #[error("the node is stopping")]
     Stopped,
 }
 
-/// Compacts a replica if it is due, and has its worker install the result.
-fn compact_if_due(
-    replica: &PartitionHandle,
-    config: &CompactorConfig,
+/// Runs passes on the compactor's thread.
+pub(super) struct Compactor<'a> {
+    pub(super) config: &'a CompactorConfig,
+    pub(super) stopping: &'a StopSignal,
     passes: u64,
-    stopping: &StopSignal,
-) -> Result<(), PassError> {
-    let settings = *replica.shared.settings.lock();
-    let reader = &replica.shared.reader;
-    let was_compacted = reader.compacted.end_offset() > 0;
-    if !(settings.compact || was_compacted) || replica.quarantined().is_some() {
-        return Ok(());
+}
+
+impl Compactor<'_> {
+    /// Compacts a replica if it is due, and has its worker install the result.
+    pub(super) fn compact_if_due(
+        &mut self,
+        replica: &PartitionHandle,
+        triggers: CompactionTriggers,
+    ) -> Result<(), PassError> {
+        let (config, stopping) = (self.config, self.stopping);
+        let settings = *replica.shared.settings.lock();
+        let reader = &replica.shared.reader;
+        let was_compacted = reader.compacted.end_offset() > 0;
+        if !(settings.compact || was_compacted) || replica.quarantined().is_some() {
+            return Ok(());
+        }
+        // Read this index before listing the segments. Entries up to it can no longer be truncated,
+        // so the list stays valid that far.
+        let durable_applied = replica.shared.durable_applied_index();
+        let log = reader.log.segments();
+        let sealed = &log[..log.len().saturating_sub(1)];
+        let sealed = &sealed[..sealed.partition_point(|it| it.end_index <= durable_applied + 1)];
+        // A snapshot may replace the log concurrently, in which case the staged result is dropped.
+        // Tombstones expire by age, so skip compaction while the clock is not trusted.
+        let Some(now_ms) = config.cluster_clock.retention_ms() else { return Ok(()) };
+        let view = *replica.shared.view.borrow();
+        let plan = CompactionPlan::if_due(reader, sealed, &settings, triggers, view, now_ms)?;
+        let Some(plan) = plan else { return Ok(()) };
+        let group = replica.shared.group;
+        if settings.compact && !config.settings_source.confirms(group, &settings, stopping) {
+            return Ok(());
+        }
+        let outcome = match config.disk.is_nearly_full() {
+            true => config.disk.reserve.lend(|| self.run_pass(replica, &plan)),
+            false => self.run_pass(replica, &plan),
+        };
+        match outcome {
+            Err(PassError::Outdated) => Ok(()),
+            outcome => outcome,
+        }
     }
-    // Read this index before listing the segments. Entries up to it can no longer be truncated, so
-    // the list stays valid that far.
-    let durable_applied = replica.shared.durable_applied_index();
-    let log = reader.log.segments();
-    let sealed = &log[..log.len().saturating_sub(1)];
-    let sealed = &sealed[..sealed.partition_point(|it| it.end_index <= durable_applied + 1)];
-    // A snapshot may replace the log concurrently, in which case the staged result is dropped.
-    // Tombstones expire by age, so skip compaction while the clock is not trusted.
-    let Some(now_ms) = config.cluster_clock.retention_ms() else { return Ok(()) };
-    let triggers = *replica.shared.compaction_triggers.lock();
-    let view = *replica.shared.view.borrow();
-    let plan = CompactionPlan::if_due(reader, sealed, &settings, triggers, view, now_ms)?;
-    let Some(plan) = plan else { return Ok(()) };
-    let group = replica.shared.group;
-    if settings.compact && !config.settings_source.confirms(group, &settings, stopping) {
-        return Ok(());
-    }
-    let secret = [config.seed ^ passes.rotate_left(32), config.seed.rotate_left(17)];
-    let mut throttle = Throttle { config, stopping, since: config.clock.monotonic() };
-    let (staged, report) =
-        plan.execute(reader, config.map_bytes_max, secret, &mut || throttle.sleep())?;
-    if *replica.shared.settings.lock() != settings {
-        // A pass can take minutes, and the new settings may keep records that the pass dropped.
-        return Ok(());
-    }
-    let cleaned_to = staged.manifest().cleaned_to;
-    let (done, installed) = oneshot::channel();
-    replica.inbox.push(Input::Compacted { group, staged, done });
-    // A dropped sender means that the replica was removed.
-    if installed.blocking_recv().unwrap_or(false) {
-        tracing::debug!(group, cleaned_to, ?report, "compacted");
+
+    fn run_pass(
+        &mut self,
+        replica: &PartitionHandle,
+        plan: &CompactionPlan<'_>,
+    ) -> Result<(), PassError> {
+        let (config, reader, secret) = (self.config, &replica.shared.reader, self.next_secret());
+        let free_bytes = config.disk.free_bytes().unwrap_or(u64::MAX);
+        let mut throttle = self.throttle();
+        let (staged, report) = if reader.size_bytes() < free_bytes / 2 {
+            plan.execute(reader, config.map_bytes_max, secret, &mut || throttle.sleep())?
+        } else {
+            let floor = FREE_BYTES_FLOOR.min(free_bytes / 2);
+            let mut pause = || match config.disk.free_bytes() {
+                Some(free) if free < floor => Err(PassError::NoRoom),
+                _ => throttle.sleep(),
+            };
+            let step_bytes = plan.settings.segment_bytes.saturating_add(FREE_BYTES_FLOOR);
+            let mut install = |prefix: StagedCompaction| {
+                let end = prefix.manifest().end;
+                self.install(replica, plan.settings, prefix)?;
+                self.wait_for_removal(reader, end, step_bytes.min(free_bytes - floor))
+            };
+            plan.execute_in_steps(
+                reader,
+                config.map_bytes_max,
+                secret,
+                &mut pause,
+                Some(&mut install),
+            )?
+        };
+        let cleaned_to = staged.manifest().cleaned_to;
+        self.install(replica, plan.settings, staged)?;
+        tracing::debug!(group = replica.shared.group, cleaned_to, ?report, "compacted");
         config.metrics.compacted(report.bytes_read, report.bytes_written, report.records_dropped);
+        Ok(())
     }
-    Ok(())
+
+    fn install(
+        &self,
+        replica: &PartitionHandle,
+        settings: &PartitionSettings,
+        staged: StagedCompaction,
+    ) -> Result<(), PassError> {
+        if *replica.shared.settings.lock() != *settings {
+            // A pass can take minutes, and the new settings may keep records that the pass dropped.
+            return Err(PassError::Outdated);
+        }
+        let (done, installed) = oneshot::channel();
+        replica.inbox.push(Input::Compacted { group: replica.shared.group, staged, done });
+        match receive(installed, self.stopping) {
+            Some(true) => Ok(()),
+            _ => Err(PassError::Outdated),
+        }
+    }
+
+    /// Gives the file threads some time to remove the log before `end`, until `bytes` are free.
+    fn wait_for_removal(
+        &self,
+        reader: &PartitionReader,
+        end: LogStart,
+        bytes: u64,
+    ) -> Result<(), PassError> {
+        for _ in 0..REMOVAL_POLLS_MAX {
+            if self.stopping.wait(REMOVAL_POLL_INTERVAL) {
+                return Err(PassError::Stopped);
+            }
+            reader.log.remove_spares();
+            let has_room = self.config.disk.free_bytes().is_none_or(|free| free >= bytes);
+            if has_room && reader.log.first_index() >= end.first_index {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the bytes of the superseded records below the stable offset, including those in the
+    /// active segment. Writes nothing.
+    pub(super) fn measure_gain(
+        &mut self,
+        replica: &PartitionHandle,
+        view: ReplicaView,
+    ) -> Result<u64, PassError> {
+        let (reader, to) = (&replica.shared.reader, view.stable_offset);
+        let cleaned_to = reader.compacted.manifest().map_or(0, |manifest| manifest.cleaned_to);
+        if to <= cleaned_to || to < reader.compacted.end_offset() {
+            return Ok(0);
+        }
+        let mut map = KeyMap::new(to - cleaned_to, self.config.map_bytes_max, self.next_secret());
+        let (mut throttle, mut report) = (self.throttle(), PassStats::default());
+        let pause = &mut || throttle.sleep();
+        if build_key_map(reader, &view, &mut map, cleaned_to..to, &mut report, pause)? < to {
+            // There are too many new keys to tell, and only a pass reduces their number.
+            return Ok(u64::MAX);
+        }
+        let mut cleaner = Cleaner {
+            map: &map,
+            cleaned_to: to,
+            end_offset: to,
+            // Expired tombstones start a pass by themselves.
+            now_ms: 0,
+            delete_horizon_ms: self.config.clock.wall_ms(),
+            next_horizon_ms: i64::MAX,
+            awaiting_marker: BTreeSet::new(),
+        };
+        let size = |entry: &StoredEntry| FRAME_HEADER_BYTES + entry.payload.len() as u64;
+        let mut gain_bytes = 0;
+        for_each_entry(reader, &view, view.log_start_offset..to, pause, |entry| {
+            let before = size(&entry);
+            let kept = cleaner.clean(entry, &mut report.records_dropped)?;
+            gain_bytes += before.saturating_sub(kept.as_ref().map_or(0, size));
+            Ok(())
+        })?;
+        Ok(gain_bytes)
+    }
+
+    fn next_secret(&mut self) -> [u64; 2] {
+        self.passes += 1;
+        [self.config.seed ^ self.passes.rotate_left(32), self.config.seed.rotate_left(17)]
+    }
+
+    fn throttle(&self) -> Throttle<'_> {
+        Throttle {
+            config: self.config,
+            stopping: self.stopping,
+            since: self.config.clock.monotonic(),
+        }
+    }
 }
 
 /// Limits compaction to half of one thread's time by sleeping as long as it has worked.
@@ -297,6 +446,20 @@ impl<'a> CompactionPlan<'a> {
         secret: [u64; 2],
         throttle: &mut dyn FnMut() -> Result<(), PassError>,
     ) -> Result<(StagedCompaction, PassStats), PassError> {
+        self.execute_in_steps(reader, map_bytes_max, secret, throttle, None)
+    }
+
+    /// Like [`Self::execute`], but passes the result so far to `install_prefix` after each segment,
+    /// so that the pass needs space for only one. Tombstones stay safe if it is interrupted, because
+    /// older records are always dropped first.
+    pub(super) fn execute_in_steps(
+        &self,
+        reader: &PartitionReader,
+        map_bytes_max: u64,
+        secret: [u64; 2],
+        throttle: &mut dyn FnMut() -> Result<(), PassError>,
+        install_prefix: Option<&mut dyn FnMut(StagedCompaction) -> Result<(), PassError>>,
+    ) -> Result<(StagedCompaction, PassStats), PassError> {
         let settings = self.settings;
         // Create the writer first, so that installation detects any replacement from now on.
         let mut writer = reader.compacted.writer(settings.segment_bytes);
@@ -309,7 +472,14 @@ impl<'a> CompactionPlan<'a> {
         };
         let keys_max = last.saturating_sub(self.cleaned_to.max(self.view.log_start_offset));
         let mut map = KeyMap::new(keys_max, map_bytes_max, secret);
-        let cleaned_to = self.build_key_map(reader, &mut map, last, &mut report, throttle)?;
+        let cleaned_to = build_key_map(
+            reader,
+            &self.view,
+            &mut map,
+            self.cleaned_to..last,
+            &mut report,
+            throttle,
+        )?;
         // Include only the segments whose keys were at least partly collected.
         let included = self.sealed.partition_point(|segment| segment.base_offset < cleaned_to);
         let end = match included.checked_sub(1).and_then(|at| self.sealed.get(at)) {
@@ -327,64 +497,104 @@ impl<'a> CompactionPlan<'a> {
             awaiting_marker: BTreeSet::new(),
         };
         let mut from = self.view.log_start_offset;
-        while from < end.next_offset {
-            let stored =
-                reader.read_for_compaction(from..end.next_offset, STEP_BYTES, &self.view)?;
-            if stored.next_offset == from {
-                return Err(log_replaced(reader));
-            }
-            for entry in stored.entries {
-                throttle_if_compressed(&entry, throttle)?;
-                report.bytes_read += entry.payload.len() as u64;
-                if let Some(entry) = cleaner.clean(entry, &mut report.records_dropped)? {
-                    report.bytes_written += entry.payload.len() as u64;
-                    writer.append(&entry)?;
+        let mut copy =
+            |offsets: Range<u64>, writer: &mut CompactedWriter, cleaner: &mut Cleaner<'_>| {
+                for_each_entry(reader, &self.view, offsets, throttle, |entry| {
+                    report.bytes_read += entry.payload.len() as u64;
+                    if let Some(entry) = cleaner.clean(entry, &mut report.records_dropped)? {
+                        report.bytes_written += entry.payload.len() as u64;
+                        writer.append(&entry)?;
+                    }
+                    Ok(())
+                })
+            };
+        if let Some(install) = install_prefix {
+            for (offset, log_start) in self.segment_ends(reader)? {
+                if from < offset && offset < end.next_offset {
+                    copy(from..offset, &mut writer, &mut cleaner)?;
+                    let prefix = writer.stage_prefix(offset, log_start, cleaner.next_horizon_ms)?;
+                    install(prefix.ok_or(PassError::Outdated)?)?;
+                    from = offset;
                 }
             }
-            from = stored.next_offset;
-            throttle()?;
         }
+        copy(from..end.next_offset, &mut writer, &mut cleaner)?;
         let cleaned_to = cleaned_to.min(end.next_offset);
         Ok((writer.finish(end, cleaned_to, cleaner.next_horizon_ms)?, report))
     }
 
-    /// Collects the keys from `cleaned_to` up to `to`, or until the map is full. Returns the offset
-    /// reached.
-    fn build_key_map(
-        &self,
-        reader: &PartitionReader,
-        map: &mut KeyMap,
-        to: u64,
-        report: &mut PassStats,
-        throttle: &mut dyn FnMut() -> Result<(), PassError>,
-    ) -> Result<u64, PassError> {
-        let mut from = self.cleaned_to.max(self.view.log_start_offset);
-        while from < to {
-            let stored = reader.read_for_compaction(from..to, STEP_BYTES, &self.view)?;
-            if stored.next_offset == from {
-                return Err(log_replaced(reader));
-            }
-            for entry in stored.entries.iter().filter(|entry| !is_marker(&entry.meta)) {
-                throttle_if_compressed(entry, throttle)?;
-                report.bytes_read += entry.payload.len() as u64;
-                let mut full_at = None;
-                visit(entry, |offset, record| {
-                    let is_cleaned = offset < self.cleaned_to;
-                    let fits = |key| map.insert(key, offset);
-                    if !is_cleaned && !record.key.is_none_or(fits) {
-                        full_at = Some(offset);
-                    }
-                    full_at.is_none()
-                })?;
-                if let Some(full_at) = full_at {
-                    return Ok(full_at);
-                }
-            }
-            from = stored.next_offset;
-            throttle()?;
+    /// Returns each segment's end offset, and where the log starts once the pass has come that far.
+    fn segment_ends(&self, reader: &PartitionReader) -> Result<Vec<(u64, LogStart)>, PassError> {
+        let mut ends = Vec::new();
+        if let Some(manifest) = reader.compacted.manifest() {
+            ends.extend(manifest.segments.iter().map(|it| (it.end_offset, manifest.end)));
         }
-        Ok(to)
+        for segment in self.sealed {
+            ends.extend(segment_end(reader, segment)?.map(|end| (segment.end_offset, end)));
+        }
+        Ok(ends)
     }
+}
+
+/// Passes the entries in `offsets`, except aborted batches, to `process`.
+fn for_each_entry(
+    reader: &PartitionReader,
+    view: &ReplicaView,
+    mut offsets: Range<u64>,
+    throttle: &mut dyn FnMut() -> Result<(), PassError>,
+    mut process: impl FnMut(StoredEntry) -> Result<(), PassError>,
+) -> Result<(), PassError> {
+    while !offsets.is_empty() {
+        let stored = reader.read_for_compaction(offsets.clone(), STEP_BYTES, view)?;
+        if stored.next_offset == offsets.start {
+            return Err(log_replaced(reader));
+        }
+        for entry in stored.entries {
+            throttle_if_compressed(&entry, throttle)?;
+            process(entry)?;
+        }
+        offsets.start = stored.next_offset;
+        throttle()?;
+    }
+    Ok(())
+}
+
+/// Collects the keys in `offsets`, or until the map is full. Returns the offset reached.
+fn build_key_map(
+    reader: &PartitionReader,
+    view: &ReplicaView,
+    map: &mut KeyMap,
+    offsets: Range<u64>,
+    report: &mut PassStats,
+    throttle: &mut dyn FnMut() -> Result<(), PassError>,
+) -> Result<u64, PassError> {
+    let Range { start: cleaned_to, end: to } = offsets;
+    let mut from = cleaned_to.max(view.log_start_offset);
+    while from < to {
+        let stored = reader.read_for_compaction(from..to, STEP_BYTES, view)?;
+        if stored.next_offset == from {
+            return Err(log_replaced(reader));
+        }
+        for entry in stored.entries.iter().filter(|entry| !is_marker(&entry.meta)) {
+            throttle_if_compressed(entry, throttle)?;
+            report.bytes_read += entry.payload.len() as u64;
+            let mut full_at = None;
+            visit(entry, |offset, record| {
+                let is_cleaned = offset < cleaned_to;
+                let fits = |key| map.insert(key, offset);
+                if !is_cleaned && !record.key.is_none_or(fits) {
+                    full_at = Some(offset);
+                }
+                full_at.is_none()
+            })?;
+            if let Some(full_at) = full_at {
+                return Ok(full_at);
+            }
+        }
+        from = stored.next_offset;
+        throttle()?;
+    }
+    Ok(to)
 }
 
 /// Throttles after every compressed batch, because one read of them can expand to gigabytes.
@@ -402,9 +612,9 @@ fn throttle_if_compressed(
 fn segment_end(
     reader: &PartitionReader,
     segment: &SegmentInfo,
-) -> Result<Option<highwater_storage::LogStart>, StorageError> {
+) -> Result<Option<LogStart>, StorageError> {
     let prev_term = reader.log.term(segment.end_index - 1);
-    Ok(prev_term.map(|prev_term| highwater_storage::LogStart {
+    Ok(prev_term.map(|prev_term| LogStart {
         first_index: segment.end_index,
         prev_term,
         next_offset: segment.end_offset,

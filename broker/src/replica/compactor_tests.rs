@@ -366,7 +366,8 @@ fn little_new_data_is_compacted_at_its_deadline_or_with_a_lower_ratio() {
     assert!(!partition.is_due(1 << 60));
     partition.triggers.dirty_ratio_min = 0.01;
     assert!(partition.is_due(900));
-    partition.triggers = CompactionTriggers { dirty_ratio_min: 1.0, lag_ms_max: Some(1_000) };
+    partition.triggers =
+        CompactionTriggers { dirty_ratio_min: 1.0, lag_ms_max: Some(1_000), ..Default::default() };
     assert!(!partition.is_due(1_199), "the deadline counts from the oldest new record");
     partition.pass(1_200);
     assert_eq!(partition.offsets(), [1, 2, 3]);

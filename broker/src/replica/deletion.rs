@@ -23,6 +23,8 @@ pub(super) struct RetentionSegment {
 
 /// A queue with `retention=hold` keeps records for this multiple of the topic's retention.
 const HOLD_FACTOR: u8 = 2;
+/// The log size from which acknowledged records are deleted within a segment.
+const ACKNOWLEDGED_BYTES_MIN: u64 = 1 << 20;
 
 /// Everything that needs the log, whatever the retention settings.
 #[derive(Debug)]
@@ -73,6 +75,25 @@ pub(super) fn deletable_to(
             && segment.end_offset <= needed_from
     });
     deleted.last().map_or(0, |segment| segment.end_offset)
+}
+
+/// Returns the offset below which all queues have finished and `retention=acknowledged` deletes,
+/// even within a segment. Otherwise a drained queue would keep its active segment.
+///
+/// A small log is left alone until its first deletion. After that, a follower may hold a large
+/// segment that ends just after the log start offset, because replicas roll independently.
+pub(super) fn acknowledged_to(
+    segments: &[RetentionSegment],
+    log_start_offset: u64,
+    demands: &Demands,
+) -> u64 {
+    let bytes: u64 = segments.iter().map(|segment| segment.bytes).sum();
+    let is_worthwhile = log_start_offset > 0 || bytes >= ACKNOWLEDGED_BYTES_MIN;
+    demands
+        .queues
+        .passed_to
+        .filter(|_| is_worthwhile)
+        .map_or(0, |to| to.min(demands.first_offset()))
 }
 
 /// Returns the index before which a replica may drop the log's `segments`, if it may drop any.

@@ -28,6 +28,7 @@ use super::core::{Core, CoreConfig, Quarantine, StateMachine, durable_floor};
 use super::delayed_commits::DelayedCommits;
 use super::deletion::TRANSACTION_WAIT_MS_DEFAULT;
 use super::file_tasks::{self, FileTasks, SharedJournal};
+use super::full_disk::DiskMonitor;
 use super::handle::PartitionHandle;
 use super::inbox::Inbox;
 use super::input::{Input, Queue};
@@ -128,6 +129,7 @@ pub(super) struct Inner {
     removal_count: AtomicU64,
     heartbeats: Arc<PeerHeartbeats>,
     cluster_clock: Arc<ClusterClock>,
+    disk_monitor: Arc<DiskMonitor>,
     spares: RecycledFiles,
     open_sealed: OpenSealed,
     decompressor: Arc<Decompressor>,
@@ -192,6 +194,12 @@ impl Engine {
             )?);
         }
         let inner = Inner {
+            disk_monitor: Arc::new(DiskMonitor::new(
+                Arc::clone(&config.disk),
+                config.dir.clone(),
+                Arc::clone(&config.reserve),
+                Arc::clone(&config.clock),
+            )),
             spares: RecycledFiles::new(config.spare_bytes),
             open_sealed: OpenSealed::new(OPEN_SEALED_MAX),
             decompressor: Arc::new(Decompressor::new(Arc::clone(&config.metrics))),
@@ -256,6 +264,7 @@ impl Engine {
             clock: Arc::clone(&config.clock),
             cluster_clock: Arc::clone(&self.inner.cluster_clock),
             metrics: Arc::clone(&config.metrics),
+            disk: Arc::clone(&self.inner.disk_monitor),
             settings_source: self.inner.settings_source.clone(),
         };
         let replicas = replicas(Arc::downgrade(&self.inner));
@@ -420,9 +429,14 @@ impl Engine {
         move |group| replicas.contains_key(&group)
     }
 
-    /// Whether the disk is so full that the reserve is in use.
+    /// Whether writes fail for lack of space.
     pub(crate) fn is_disk_full(&self) -> bool {
-        !self.inner.config.reserve.is_intact()
+        self.inner.disk_monitor.is_full()
+    }
+
+    /// Whether the disk is full, or the next write may find it so.
+    pub(crate) fn is_disk_nearly_full(&self) -> bool {
+        self.inner.disk_monitor.is_nearly_full()
     }
 
     /// Returns the number of replicas in service on this node.

@@ -70,6 +70,8 @@ pub(crate) enum Input {
         body: ProposalBody,
         response: oneshot::Sender<Result<CoreResponse, BrokerError>>,
     },
+    /// Seal the active segment, so that its space can be freed.
+    Seal { group: u64, done: oneshot::Sender<()> },
     /// Confirm leadership, and respond with the replica's state.
     ReadIndex { group: u64, response: oneshot::Sender<Result<CoreResponse, BrokerError>> },
     /// Respond with the position of every replica, if this one is the leader.

@@ -86,7 +86,8 @@ pub(crate) fn check(
         now_ms: now.wall_ms,
         queues: core.queue_states().demands(),
     };
-    let start = deletion::deletable_to(&segments, settings.retention_bytes, is_too_old, &demands);
+    let start = deletion::deletable_to(&segments, settings.retention_bytes, is_too_old, &demands)
+        .max(deletion::acknowledged_to(&segments, view.log_start_offset, &demands));
     let first = segments.first().map_or(0, |first| first.first_index);
     future_segments.0.retain(|(index, _), _| *index >= first);
     (start > view.log_start_offset).then_some(start)

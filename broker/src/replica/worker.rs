@@ -229,6 +229,10 @@ impl Worker {
                 }
                 self.syncer.remove(group, done);
             }
+            Input::Seal { group, done } => {
+                self.with_core(group, Core::seal);
+                let _ = done.send(());
+            }
             Input::Compacted { group, staged, done } => {
                 let mut installed = false;
                 self.with_core(group, |core, effects| {

@@ -24,7 +24,8 @@ const CONCURRENT_TRANSFERS_MAX: usize = 64;
 pub(crate) enum Election {
     Elected,
     NotNeeded,
-    /// The preferred leader is unreachable or not in sync, or did not take over.
+    /// The preferred leader is unreachable, not ready, out of space or not in sync, or did
+    /// not take over.
     PreferredUnavailable,
     /// An unclean election was requested, but a replica that lacks acknowledged records is never
     /// elected.
@@ -96,6 +97,9 @@ impl Service {
             (Some(_), Some(preferred)) if states.is_in_sync(found, preferred) => preferred,
             _ => return Ok(Election::PreferredUnavailable),
         };
+        if !self.node.accepts_leadership(preferred).await {
+            return Ok(Election::PreferredUnavailable);
+        }
         let topic = name.to_owned();
         let request = v1::TransferLeadershipRequest { topic, partition, to_node_id: preferred };
         match self.retry_until_leader(|| self.transfer(&request)).await {

@@ -2820,6 +2820,9 @@ pub struct GetMembersResponse {
     /// The node is shutting down.
     #[prost(bool, tag = "4")]
     pub is_stopping: bool,
+    /// The node should not be given leadership: it is not ready, or its disk is nearly full.
+    #[prost(bool, tag = "5")]
+    pub declines_leadership: bool,
 }
 /// The members of a Raft group.
 #[derive(Clone, PartialEq, ::prost::Message)]

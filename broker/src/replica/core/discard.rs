@@ -167,6 +167,18 @@ impl DiscardedSegments {
 }
 
 impl Core {
+    /// Seals the active segment and discards what is obsolete. This frees space, so it may use the
+    /// disk reserve.
+    pub(crate) fn seal(&mut self, effects: &mut Effects) {
+        if self.quarantined.is_some() || self.machine.is_some() {
+            return;
+        }
+        if let Err(error) = self.retry_with_reserve(|core| core.roll(effects)) {
+            tracing::warn!(group = self.group, %error, "a segment could not be rolled; will retry");
+        }
+        self.begin_discard(effects);
+    }
+
     /// Starts discarding sealed segments that lie entirely below the log start offset or have been
     /// compacted. The driver stores [`Effects::discard`] and then calls [`Self::discard`]. Does
     /// nothing while a discard is in progress.

@@ -505,7 +505,7 @@ impl Core {
         if !matches_log {
             return false;
         }
-        match self.compacted.install(&mut staged) {
+        match self.retry_with_reserve(|core| core.compacted.install(&mut staged)) {
             Ok(()) => {
                 self.begin_discard(effects);
                 true

@@ -13,7 +13,7 @@ use super::test_group::Group;
 use super::transaction_model::{Expected, Item, Model, Outcomes, PRODUCERS};
 use super::{Core, CoreResponse, Proposal, ProposalBody};
 use crate::replica::compaction_policy::CompactionTriggers;
-use crate::replica::compactor::CompactionPlan;
+use crate::replica::compactor::{CompactionPlan, PassError};
 use crate::replica::marker::{Outcome, TRANSACTIONS_LEVEL};
 use crate::replica::options::PartitionSettings;
 use crate::replica::retention::{self, CheckTime, FutureSegments};
@@ -218,16 +218,26 @@ impl World {
             delete_retention_ms: DELETE_RETENTION_MS,
             ..PartitionSettings::default()
         };
-        let triggers = CompactionTriggers { dirty_ratio_min, lag_ms_max: None };
+        let triggers =
+            CompactionTriggers { dirty_ratio_min, lag_ms_max: None, ..Default::default() };
         let plan =
             CompactionPlan::if_due(&reader, &sealed, &settings, triggers, core.view(), self.now_ms);
         let Some(plan) = plan.unwrap() else { return false };
-        // The map holds nine of the keys, so that passes also stop early.
-        let (staged, _) = plan.execute(&reader, 12 * 24, [1, 2], &mut || Ok(())).unwrap();
-        let mut is_installed = false;
-        self.group
-            .call(replica, |core, effects| is_installed = core.install_compacted(staged, effects));
-        is_installed
+        let mut install = |staged| {
+            let mut is_installed = false;
+            self.group.call(replica, |core, effects| {
+                is_installed = core.install_compacted(staged, effects)
+            });
+            is_installed.then_some(()).ok_or(PassError::Outdated)
+        };
+        // The map holds nine of the keys, so that passes also stop early. Replica 2 compacts as it
+        // would on a full disk.
+        let (map_bytes, pause) = (12 * 24, &mut || Ok(()));
+        let rest = match replica {
+            2 => plan.execute_in_steps(&reader, map_bytes, [1, 2], pause, Some(&mut install)),
+            _ => plan.execute(&reader, map_bytes, [1, 2], pause),
+        };
+        install(rest.unwrap().0).is_ok()
     }
 
     fn save_index(&self, replica: u64) {

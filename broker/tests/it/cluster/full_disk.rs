@@ -1,17 +1,21 @@
 //! On a full disk, writes are rejected with `DISK_FULL`, reads still work, and writes resume once
-//! space is freed.
+//! space is freed. Leadership leaves the node, and finished work frees its space.
 
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
+use highwater_client::Client;
 use highwater_proto::v1;
+use highwater_storage::{Disk, RealDisk};
 use highwater_testing::free_address;
 use tempfile::{NamedTempFile, TempDir};
 
 use super::processes::*;
 use crate::harness::*;
+use crate::queues::client::{Queue, TOPIC};
 
 /// The file system's allocation unit.
 const BLOCK_BYTES: usize = 4096;
@@ -46,12 +50,14 @@ impl SmallDisk {
         self.dir.path()
     }
 
+    fn free_bytes(&self) -> u64 {
+        RealDisk::new().space(self.path()).unwrap().unwrap().free_bytes
+    }
+
     /// Fills all but `left` bytes with a ballast file, and returns its path.
     pub(crate) fn fill(&self, left: u64) -> PathBuf {
         let ballast = self.path().join("ballast");
-        let output = Command::new("df").args(["-B1", "--output=avail"]).arg(self.path()).output();
-        let text = String::from_utf8(output.unwrap().stdout).unwrap();
-        let available: u64 = text.lines().nth(1).unwrap().trim().parse().unwrap();
+        let available = self.free_bytes();
         let file = File::create(&ballast).unwrap();
         for _ in 0..available.saturating_sub(left) / BLOCK_BYTES as u64 {
             // File system metadata needs blocks too, so the disk may fill up early.
@@ -279,4 +285,114 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
     for node in &mut nodes {
         node.kill();
     }
+}
+
+/// Starts a node that checks retention often, with the topic [`TOPIC`].
+async fn start_on(disk: &SmallDisk) -> (Process, Clients) {
+    let flags =
+        ["--node-id=1", "--set=topics.retention_check_ms=100", "--set=schedules.partitions=1"]
+            .map(str::to_owned);
+    let mut process = Process::prepare(disk.path().join("data"), &free_address(), &flags);
+    process.run();
+    process.ready().await;
+    let clients = Clients::connect(process.client_address.parse().unwrap());
+    clients.create_topic(TOPIC, 1).await;
+    (process, clients)
+}
+
+async fn reports_full_disk(node: &Process) -> bool {
+    node.metric("highwater_disk_reserve_whole").await.unwrap() < 1.0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs permission to mount a tmpfs"]
+async fn cancelled_schedules_free_a_disk_without_room_for_a_copy_of_the_rest() {
+    let disk = SmallDisk::mount("96m").expect("cannot mount a tmpfs");
+    let (mut node, clients) = start_on(&disk).await;
+    let client = Client::builder().servers(node.client_address.clone()).connect().await.unwrap();
+    let (producer, initially_free) = (client.producer(TOPIC).build(), disk.free_bytes());
+    let (value, mut schedules) = ("x".repeat(512 << 10), Vec::new());
+    for _ in 0..100 {
+        schedules.push(producer.send_at(Duration::from_secs(3_600), value.clone()).await.unwrap());
+    }
+    let ballast = disk.fill(0);
+    assert_eq!(publish(&clients, TOPIC, &value).await, Err("DISK_FULL".to_owned()));
+    assert!(reports_full_disk(&node).await);
+
+    // The other 25 MiB exceed the reserve.
+    for schedule in schedules.iter().step_by(2) {
+        schedule.cancel().await.unwrap();
+    }
+    until("space", || async { !reports_full_disk(&node).await }).await;
+    publish(&clients, TOPIC, &value).await.unwrap();
+
+    std::fs::remove_file(ballast).unwrap();
+    node.kill();
+    node.run();
+    node.ready().await;
+    for schedule in schedules.iter().skip(1).step_by(2) {
+        schedule.cancel().await.unwrap();
+    }
+    until("all space", || async { disk.free_bytes() + (4 << 20) > initially_free }).await;
+    node.kill();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs permission to mount a tmpfs"]
+async fn drained_queue_frees_its_active_segment_on_a_full_disk() {
+    let disk = SmallDisk::mount("48m").expect("cannot mount a tmpfs");
+    let (mut node, clients) = start_on(&disk).await;
+    let queue = Queue::new(&clients);
+    queue.create(&[("retention", "acknowledged")]).await.unwrap();
+    let (value, initially_free, mut count) = ("x".repeat(512 << 10), disk.free_bytes(), 0);
+    while publish(&clients, TOPIC, &value).await.is_ok() {
+        count += 1;
+    }
+    until("the reserve", || async { disk.path().join("data/reserve").exists() }).await;
+    assert!(reports_full_disk(&node).await, "a refilled reserve must not hide the full disk");
+    for _ in 0..count {
+        assert!(queue.settle(v1::SettleAction::Acknowledge, &queue.take(1).await).await.is_empty());
+    }
+    until("space", || async { !reports_full_disk(&node).await }).await;
+    until("all space", || async { disk.free_bytes() + (4 << 20) > initially_free }).await;
+    publish(&clients, TOPIC, &value).await.unwrap();
+    assert_eq!(queue.take(1).await[0].receipt.unwrap().offset, count);
+    node.kill();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs permission to mount a tmpfs"]
+async fn leadership_leaves_a_full_disk_and_returns_with_the_space() {
+    let disks = [(); 3].map(|()| SmallDisk::mount("48m").expect("cannot mount a tmpfs"));
+    let seeds = [(); 3].map(|()| free_address());
+    let flags =
+        [format!("--seeds={}", seeds.join(",")), "--set=cluster.leader_balance_ms=100".to_owned()];
+    let mut nodes = [0, 1, 2]
+        .map(|at: usize| Process::prepare(disks[at].path().join("data"), &seeds[at], &flags));
+    nodes.iter_mut().for_each(Process::run);
+    for node in &nodes {
+        node.ready().await;
+    }
+    let clients = Clients::connect(nodes[0].client_address.parse().unwrap());
+    let create =
+        v1::TopicServiceCreateRequest { name: TOPIC.into(), partitions: 3, ..Default::default() };
+    clients.topics().create(create).await.unwrap();
+    let first_node_leads = async |count: usize| {
+        let get = v1::TopicServiceGetRequest { name: TOPIC.into() };
+        let Ok(response) = clients.topics().get(get).await else { return false };
+        let partitions = response.into_inner().topic.unwrap().partitions;
+        partitions.iter().all(|it| it.leader != 0)
+            && partitions.iter().filter(|it| it.leader == 1).count() == count
+    };
+    until("balanced leaders", || first_node_leads(1)).await;
+
+    let (ballast, value) = (disks[0].fill(0), "x".repeat(512 << 10));
+    until("publishing", || async { publish(&clients, TOPIC, &value).await.is_ok() }).await;
+    until("the hand-over", || first_node_leads(0)).await;
+    assert!(reports_full_disk(&nodes[0]).await);
+
+    std::fs::remove_file(ballast).unwrap();
+    until("the preferred leader", || first_node_leads(1)).await;
+    assert!(!reports_full_disk(&nodes[0]).await);
+    nodes.iter_mut().for_each(Process::kill);
 }

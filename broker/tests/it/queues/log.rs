@@ -215,3 +215,26 @@ async fn a_million_waiting_events_are_counted_and_delivered_from_either_end() {
     finish_three_from(last_three).await;
     queue.until_counts(|counts| (counts.ready, counts.in_flight) == (0, 0)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn acknowledged_messages_leave_neither_an_active_segment_nor_spares() {
+    let (broker, clients, queue) =
+        start(&[("segment.bytes", "2097152")], &[("retention", "acknowledged")]).await;
+    let value = "x".repeat(512 << 10);
+    for _ in 0..9 {
+        clients.publish(TOPIC, 0, &[&value]).await;
+    }
+    for _ in 0..8 {
+        acknowledge(&queue, &queue.take(1).await).await;
+    }
+    until("the deletion", || async { first_page(&clients, TOPIC).await.log_start_offset == 8 })
+        .await;
+    acknowledge(&queue, &queue.take(1).await).await;
+    let raft_group = broker.broker.node().view().topics[TOPIC].partitions[0].group;
+    let dir = broker.dir.path().join(format!("groups/{raft_group}"));
+    until("the space", || async {
+        let files = std::fs::read_dir(&dir).unwrap().filter_map(|it| it.ok()?.metadata().ok());
+        files.map(|it| it.len()).sum::<u64>() < 512 << 10
+    })
+    .await;
+}

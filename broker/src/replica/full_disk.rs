@@ -1,8 +1,13 @@
-//! Decides how long a disk is treated as full after a write fails for lack of space.
+//! Decides whether a node's disk is full, for health, metrics, leadership and reclaiming space.
 
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_storage::{Disk, DiskReserve};
 use parking_lot::Mutex;
+
+use crate::env::Clock;
 
 /// Minimum time for which a disk is treated as full after a failed write. Reported free space is
 /// ignored meanwhile, because the write may have hit a disk quota, which that figure does not
@@ -12,15 +17,57 @@ const FULL_DISK_HOLD: Duration = Duration::from_secs(5);
 /// largest step by which a segment grows.
 const FREE_BYTES_MIN: u64 = 8 << 20;
 
+/// Watches the space of the data directory's file system.
+#[derive(Debug)]
+pub(super) struct DiskMonitor {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    pub(super) reserve: Arc<DiskReserve>,
+    clock: Arc<dyn Clock>,
+    failures: FullDisk,
+}
+
+impl DiskMonitor {
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        dir: PathBuf,
+        reserve: Arc<DiskReserve>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self { disk, dir, reserve, clock, failures: FullDisk::default() }
+    }
+
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        Some(self.disk.space(&self.dir).ok()??.free_bytes)
+    }
+
+    /// Whether writes fail for lack of space. A failure is dated by the first call after it.
+    pub(super) fn is_full(&self) -> bool {
+        let is_intact = self.reserve.is_intact();
+        // The space of a released reserve only looks free, and it may be released at any moment.
+        let free_bytes = || match self.free_bytes() {
+            free if is_intact && self.reserve.is_intact() => free,
+            _ => Some(0),
+        };
+        self.failures.update(self.reserve.requests(), self.clock.monotonic(), free_bytes)
+            || !is_intact
+    }
+
+    /// Whether the disk is full, or the next write may find it so.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.is_full() || self.free_bytes().is_some_and(|free| free < FREE_BYTES_MIN)
+    }
+}
+
 /// Tracks whether space has become available since a write last failed on a full disk.
 ///
 /// The state of the disk reserve does not show this: moments after the reserve is released, it
 /// reallocates the space that it just freed and looks intact, although the next write would fail
 /// again.
-#[derive(Default)]
-pub(super) struct FullDisk(Mutex<FullDiskState>);
+#[derive(Debug, Default)]
+struct FullDisk(Mutex<FullDiskState>);
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct FullDiskState {
     failed_writes: u64,
     /// When the last failure was noticed; `None` once there is room again.
@@ -29,7 +76,7 @@ struct FullDiskState {
 
 impl FullDisk {
     /// Records the total number of failed writes so far, and returns whether the disk is full.
-    pub(super) fn update(
+    fn update(
         &self,
         failed_writes: u64,
         now: Duration,

@@ -6,4 +6,6 @@ pub(crate) mod file;
 pub(crate) mod import_plan;
 mod snapshot;
 
-pub(crate) use snapshot::{REGISTRY, Slot, Snapshot, change_to, is_same_metadata, slot_of};
+pub(crate) use snapshot::{
+    IDS_SKIPPED_AFTER_COPY, REGISTRY, Slot, Snapshot, change_to, is_same_metadata, slot_of,
+};

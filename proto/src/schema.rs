@@ -15,6 +15,9 @@ pub const VALUE_SCHEMA_HEADER: &str = "__value_schema_id";
 /// The version number that means a subject's latest version.
 pub const LATEST_VERSION: i32 = -1;
 
+/// The maximum number of permanently deleted schemas in one message of `SchemaIdService`.
+pub const REMOVED_PER_MESSAGE_MAX: usize = 1_000;
+
 /// The identifier of a registered schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SchemaKey {

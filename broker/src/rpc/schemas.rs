@@ -1,4 +1,5 @@
-//! SchemaService of one listener. The rules and permissions are in [`crate::service`].
+//! SchemaService and SchemaIdService of one listener. The rules and permissions are in
+//! [`crate::service`].
 
 use tonic::Request;
 
@@ -10,7 +11,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     macro_rules! forward {
         ($($name:literal => $method:ident,)*) => {$(
             calls.unary(
-                concat!("/highwater.v1.SchemaService/", $name),
+                concat!("/highwater.v1.", $name),
                 context,
                 |context: ListenerContext, request: Request<_>| async move {
                     let caller = caller_of(&request)?;
@@ -20,15 +21,17 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
         )*};
     }
     forward! {
-        "Register" => register_schema,
-        "Lookup" => lookup_schema,
-        "Check" => check_schema,
-        "GetSchema" => get_schema,
-        "GetVersion" => get_schema_version,
-        "ListSubjects" => list_subjects,
-        "ListVersions" => list_schema_versions,
-        "Delete" => delete_schema,
-        "GetSettings" => get_schema_settings,
-        "UpdateSettings" => update_schema_settings,
+        "SchemaService/Register" => register_schema,
+        "SchemaService/Lookup" => lookup_schema,
+        "SchemaService/Check" => check_schema,
+        "SchemaService/GetSchema" => get_schema,
+        "SchemaService/GetVersion" => get_schema_version,
+        "SchemaService/ListSubjects" => list_subjects,
+        "SchemaService/ListVersions" => list_schema_versions,
+        "SchemaService/Delete" => delete_schema,
+        "SchemaService/GetSettings" => get_schema_settings,
+        "SchemaService/UpdateSettings" => update_schema_settings,
+        "SchemaIdService/List" => list_schema_ids,
+        "SchemaIdService/Reserve" => reserve_schema_ids,
     }
 }

@@ -102,7 +102,9 @@ impl Schemas {
             Some(Request::Follow(follow)) => {
                 self.serve_follow(follow).await.map_err(|error| unavailable(&error))
             }
-            Some(Request::Register(_)) if self.node.is_disk_full() => Err(BrokerError::DiskFull),
+            Some(Request::Register(_) | Request::Reserve(_)) if self.node.is_disk_full() => {
+                Err(BrokerError::DiskFull)
+            }
             Some(request) => {
                 let queue = self.coordinators.queue(0).map_err(|error| unavailable(&error))?;
                 coordinator::call(&queue, |caller| (request, caller)).await

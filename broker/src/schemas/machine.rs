@@ -14,7 +14,7 @@ use highwater_proto::v1;
 use super::records::Change;
 use super::registration::{Allocation, Registered, register};
 use super::registry::Registry;
-use super::{deletion, settings};
+use super::{deletion, ids, settings};
 use crate::error::BrokerError;
 
 /// The maximum number of writes that wait for a commit.
@@ -72,6 +72,10 @@ impl<C> Machine<C> {
             responses.push((caller, serve(registry, &mut allocation, request, &mut changes)));
             if changes.len() > changes_before {
                 let Some((subject, digest)) = scope else { break };
+                // Past the highest ID, the next one depends on which IDs the registry has.
+                if allocation.highest_id.id == i32::MAX {
+                    break;
+                }
                 subjects.insert(subject);
                 digests.insert(digest);
             }
@@ -121,6 +125,7 @@ fn serve(
             response.updated = Some(updated);
             changes.extend(record);
         }
+        Request::Reserve(used) => changes.extend(ids::reserve(registry, &used)?),
         Request::Follow(_) => {
             return Err(BrokerError::Internal("follow is not a write".to_owned()));
         }

@@ -11,6 +11,7 @@ mod deletion;
 mod digest;
 mod errors;
 mod follower;
+mod ids;
 mod leader;
 mod local;
 mod machine;

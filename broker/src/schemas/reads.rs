@@ -8,11 +8,11 @@ use highwater_proto::v1;
 use highwater_proto::v1::schema_service_get_schema_request::Key;
 use highwater_schemas::Schema;
 
-use super::Schemas;
 use super::errors::{check_subject, unknown_schema};
 use super::local::parse_guid;
 use super::queries::IsVisible;
 use super::registry::Registry;
+use super::{Schemas, ids};
 use crate::error::BrokerError;
 
 impl Schemas {
@@ -35,6 +35,14 @@ impl Schemas {
     /// Returns the schema's ID, if this node's copy has the schema.
     pub(crate) fn id_of(&self, key: SchemaKey) -> Option<i32> {
         self.local.registry.read().find(key).map(|(id, _)| id)
+    }
+
+    pub(crate) async fn used_ids(
+        &self,
+        after: i32,
+    ) -> Result<v1::SchemaIdServiceListResponse, BrokerError> {
+        self.catch_up().await?;
+        Ok(ids::list(&self.local.registry.read(), after))
     }
 
     /// Catches up unless this node knows the schema, which can never change.

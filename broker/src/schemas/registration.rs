@@ -11,6 +11,7 @@ use prost::Message;
 use super::compatibility::Comparison;
 use super::digest::Digest;
 use super::errors::{invalid_schema, not_permitted};
+use super::ids::next_id;
 use super::parser::unknown_reference;
 use super::records::Change;
 use super::registry::{Registry, Version};
@@ -21,8 +22,6 @@ use crate::metrics::SchemaUsage;
 /// What every node must be able to hold in memory.
 pub(super) const USAGE_MAX: SchemaUsage =
     SchemaUsage { schemas: 100_000, bytes: 1 << 30, versions: 1_000_000 };
-/// The IDs that are skipped after a recovery, whose lost records may have assigned them.
-const IDS_SKIPPED_AFTER_RECOVERY: i32 = 100_000;
 
 /// What the registrations of one iteration have taken. The registry does not reflect it yet.
 pub(super) struct Allocation {
@@ -169,16 +168,15 @@ fn choose_id(
         }
         return Ok((id, StoredHighestSchemaId { id: id.max(highest.id), ..highest }));
     }
-    let recovery_epoch = registry.log.recovery_epoch.max(highest.recovery_epoch);
-    let skipped =
-        if recovery_epoch > highest.recovery_epoch { IDS_SKIPPED_AFTER_RECOVERY } else { 0 };
-    let id = highest.id.checked_add(skipped + 1);
-    let id = id.ok_or_else(|| not_permitted("the registry has used its last schema ID"))?;
-    Ok((id, StoredHighestSchemaId { id, recovery_epoch }))
+    next_id(registry, highest)
 }
 
 /// Returns the GUID for a new ID: the imported one, or else the schema's digest.
-fn choose_guid(registry: &Registry, id: i32, schema: &StoredSchema) -> Result<Guid, BrokerError> {
+pub(super) fn choose_guid(
+    registry: &Registry,
+    id: i32,
+    schema: &StoredSchema,
+) -> Result<Guid, BrokerError> {
     let digest = Digest::from_bytes(&schema.digest);
     let is_imported = !schema.guid.is_empty();
     let guid = if is_imported { Digest::from_bytes(&schema.guid) } else { digest }.to_guid();

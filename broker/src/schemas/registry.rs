@@ -189,6 +189,11 @@ impl Registry {
         self.schemas.get(&id)
     }
 
+    /// Returns every ID with its entry, in no particular order.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (i32, &Entry)> {
+        self.schemas.iter().map(|(id, entry)| (*id, entry))
+    }
+
     /// Returns a schema that some version has, with its ID.
     pub(super) fn find(&self, key: SchemaKey) -> Option<(i32, &Entry)> {
         let id = self.id_for(key)?;

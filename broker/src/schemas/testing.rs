@@ -139,6 +139,10 @@ impl Fixture {
         Ok(self.write(Request::Delete(request))?.deleted)
     }
 
+    pub(super) fn reserve(&mut self, ids: v1::UsedSchemaIds) -> Result<(), &'static str> {
+        self.write(Request::Reserve(ids)).map(drop)
+    }
+
     pub(super) fn set_level(&mut self, subject: &str, level: Level) -> Result<(), &'static str> {
         let (subject, compatibility) = (subject.to_owned(), Some(level.into()));
         let request =

@@ -4,6 +4,7 @@ use highwater_proto::schema::{Guid, SchemaKey};
 use highwater_proto::v1::schema_service_list_versions_request::Filter;
 use highwater_proto::v1::{self, CompatibilityLevel as Level, SchemaMode};
 
+use super::ids;
 use super::registration::USAGE_MAX;
 use super::testing::{Fixture, Shape, register_request};
 
@@ -213,6 +214,45 @@ fn only_independent_registrations_share_a_commit() {
     // The last one was checked against an empty subject.
     assert_eq!(ids.collect::<Vec<_>>(), [Some(1), Some(2), Some(3), Some(1), None]);
     assert_eq!(commits, 2);
+}
+
+#[test]
+fn registration_continues_with_free_ids_after_the_highest_was_imported() {
+    const OVERFLOW: i32 = 1 << 30;
+    let mut fixture = Fixture::new();
+    fixture.set_mode("old", SchemaMode::Import, false).unwrap();
+    for (number, id) in [(0, OVERFLOW + 2), (1, i32::MAX - 1)] {
+        fixture.register(Request { id: Some(id), ..revision("old", number) }).unwrap();
+    }
+    fixture.delete("old", None, false).unwrap();
+    fixture.delete("old", None, true).unwrap();
+    let requests = [("a", 2), ("b", 3), ("c", 4)];
+    let requests = requests.map(|(subject, number)| fixture.prepare(&revision(subject, number)));
+    let results = fixture.write_all(requests.into()).0.into_iter();
+    let ids = results.map(|it| it.unwrap().registered.unwrap().version.unwrap().id);
+    assert_eq!(ids.collect::<Vec<_>>(), [i32::MAX, OVERFLOW + 1, OVERFLOW + 3]);
+    fixture.local.registry.write().log.recovery_epoch = 5;
+    assert_eq!(fixture.register(revision("d", 5)), Ok((OVERFLOW + 100_004, 1)));
+}
+
+#[test]
+fn reserved_id_of_a_deleted_schema_is_only_given_to_that_schema() {
+    let (mut source, mut target) = (Fixture::new(), Fixture::new());
+    source.register(revision("a", 0)).unwrap();
+    source.delete("a", None, false).unwrap();
+    source.delete("a", None, true).unwrap();
+    let mut used = ids::list(&source.local.registry.read(), 0).ids.unwrap();
+    target.reserve(used.clone()).unwrap();
+    target.set_mode("old", SchemaMode::Import, false).unwrap();
+    assert_eq!(target.register(Request { id: Some(1), ..revision("old", 1) }), Err(NOT_PERMITTED));
+    assert_eq!(target.register(revision("b", 1)), Ok((2, 1)));
+    assert_eq!(target.register(revision("a", 0)), Ok((1, 1)));
+
+    let records = target.log.len();
+    target.reserve(used.clone()).unwrap();
+    used.removed.insert(7, v1::RemovedSchema::default());
+    assert_eq!(target.reserve(used), Err("INVALID_ARGUMENT"));
+    assert_eq!(target.log.len(), records);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::deletion::versions_to_delete;
 use super::errors::check_subject;
 use super::leader::Retries;
 use super::local::Prepared;
-use super::{CONTENDED_STRIPES, Schemas, settings};
+use super::{CONTENDED_STRIPES, Schemas, ids, settings};
 use crate::error::{BrokerError, SchemaErrorKind};
 
 impl Schemas {
@@ -87,6 +87,11 @@ impl Schemas {
         // Lookups by ID do not catch up while they find the schema.
         self.refresh().await;
         Ok(deleted)
+    }
+
+    pub(crate) async fn reserve_ids(&self, used: v1::UsedSchemaIds) -> Result<(), BrokerError> {
+        ids::parse_reservation(&used)?;
+        self.write(Request::Reserve(used), &mut self.retries()).await.map(drop)
     }
 
     pub(crate) async fn update_settings(

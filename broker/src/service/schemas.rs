@@ -6,6 +6,7 @@ use highwater_proto::v1::schema_service_list_versions_request::Filter;
 use super::subject_permissions::SubjectAction;
 use super::{CallError, Service};
 use crate::access::Principal;
+use crate::access::rights::ANY;
 use crate::error::BrokerError;
 
 impl Service {
@@ -147,6 +148,35 @@ impl Service {
         let response = self.schemas.update_settings(request.clone()).await?;
         self.audit_schema_change(principal, subject, describe_update(&request));
         Ok(response)
+    }
+
+    /// Needs the permission to read every subject, because a deleted schema belongs to none.
+    pub(crate) async fn list_schema_ids(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaIdServiceListRequest,
+    ) -> Result<v1::SchemaIdServiceListResponse, CallError> {
+        self.admit_schema(principal, SubjectAction::Read, ANY, None)?;
+        Ok(self.schemas.used_ids(request.after).await?)
+    }
+
+    pub(crate) async fn reserve_schema_ids(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaIdServiceReserveRequest,
+    ) -> Result<v1::SchemaIdServiceReserveResponse, CallError> {
+        self.authorize_registry_settings(principal)?;
+        self.schemas.check_usable()?;
+        let ids = request.ids.ok_or_else(|| BrokerError::InvalidArgument {
+            field: "ids".to_owned(),
+            why: "is missing".to_owned(),
+        })?;
+        let (highest, removed) = (ids.highest_id, ids.removed.len());
+        self.schemas.reserve_ids(ids).await?;
+        let change =
+            format!("reserved the IDs up to {highest}, and those of {removed} deleted schemas");
+        self.audit_schema_change(principal, None, change);
+        Ok(v1::SchemaIdServiceReserveResponse {})
     }
 
     /// Admits a request that names no subject. Its results must be filtered.

@@ -43,7 +43,7 @@ impl Service {
         self.may_list(principal, Operation::READ, Resource::Subject(subject))
     }
 
-    /// Fails unless `principal` may change the registry's default compatibility level and mode.
+    /// Fails unless `principal` may change the registry's defaults, and reserve IDs.
     pub(super) fn authorize_registry_settings(
         &self,
         principal: &Principal,

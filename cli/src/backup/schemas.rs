@@ -4,7 +4,9 @@
 use std::path::Path;
 
 use highwater_client::StoredBatch;
-use highwater_client::schema::{Definition, Guid, Reference, SchemaVersion, Settings};
+use highwater_client::schema::{
+    Definition, Guid, Reference, RemovedSchema, SchemaVersion, Settings, UsedIds,
+};
 use serde::{Deserialize, Serialize};
 
 use super::Damage;
@@ -12,10 +14,12 @@ use super::data::Batches;
 use super::manifest::{SavedSchemas, TOPICS};
 use super::staging::Staging;
 use crate::failure::Failure;
-use crate::schema::Snapshot;
+use crate::schema::{REGISTRY, Snapshot};
 
 /// The size at which a batch is complete.
 const BATCH_BYTES: usize = 1 << 20;
+/// The number of deleted schemas in one record.
+const REMOVED_PER_ENTRY_MAX: usize = 1_000;
 
 #[derive(Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -39,7 +43,41 @@ enum Entry {
         compatibility: Option<String>,
         mode: Option<String>,
         normalize: Option<bool>,
+        /// Not an entry of its own, which earlier releases would report as damage.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        used_ids: Option<SavedIds>,
     },
+}
+
+/// The registry's counters, and some of its permanently deleted schemas.
+#[derive(Deserialize, Serialize)]
+struct SavedIds {
+    highest: i32,
+    overflow: i32,
+    /// The ID, the GUID and the fingerprint of each.
+    removed: Vec<(i32, String, String)>,
+}
+
+impl SavedIds {
+    fn split(ids: &UsedIds) -> impl Iterator<Item = Self> {
+        let mut remaining =
+            ids.removed.iter().map(|(id, it)| (*id, it.guid.to_string(), it.fingerprint.clone()));
+        (0..=ids.removed.len() / REMOVED_PER_ENTRY_MAX).map(move |_| Self {
+            highest: ids.highest,
+            overflow: ids.overflow,
+            removed: remaining.by_ref().take(REMOVED_PER_ENTRY_MAX).collect(),
+        })
+    }
+
+    fn add_to(self, ids: &mut UsedIds) -> Result<(), String> {
+        (ids.highest, ids.overflow) = (self.highest, self.overflow);
+        for (id, guid, fingerprint) in self.removed {
+            let guid =
+                Guid::parse(&guid).ok_or_else(|| format!("schema {id} has an invalid GUID"))?;
+            ids.removed.insert(id, RemovedSchema::new(guid, fingerprint));
+        }
+        Ok(())
+    }
 }
 
 fn entries(snapshot: &Snapshot) -> impl Iterator<Item = Entry> {
@@ -60,11 +98,15 @@ fn entries(snapshot: &Snapshot) -> impl Iterator<Item = Entry> {
             metadata,
         }
     });
-    versions.chain(snapshot.settings.iter().map(|(subject, settings)| Entry::Settings {
-        subject: subject.clone(),
+    let settings = snapshot.settings.iter().map(|(subject, it)| (subject.as_str(), *it, None));
+    let registry = snapshot.settings_of(REGISTRY);
+    let ids = SavedIds::split(&snapshot.used_ids).map(move |ids| (REGISTRY, registry, Some(ids)));
+    versions.chain(settings.chain(ids).map(|(subject, settings, used_ids)| Entry::Settings {
+        subject: subject.to_owned(),
         compatibility: settings.compatibility.map(|level| level.to_string()),
         mode: settings.mode.map(|mode| mode.to_string()),
         normalize: settings.normalize,
+        used_ids,
     }))
 }
 
@@ -88,7 +130,10 @@ fn add_entry(snapshot: &mut Snapshot, json: &[u8]) -> Result<(), String> {
             (version.guid, version.is_deleted) = (guid.as_deref().and_then(Guid::parse), deleted);
             snapshot.insert(version);
         }
-        Entry::Settings { subject, compatibility, mode, normalize } => {
+        Entry::Settings { subject, compatibility, mode, normalize, used_ids } => {
+            if let Some(saved) = used_ids {
+                saved.add_to(&mut snapshot.used_ids)?;
+            }
             let mut settings = Settings::default();
             settings.compatibility = compatibility.map(|name| name.parse()).transpose()?;
             settings.mode = mode.map(|name| name.parse()).transpose()?;

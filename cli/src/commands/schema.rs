@@ -281,8 +281,7 @@ async fn import(session: &Session, arguments: &SchemaImport) -> Result<(), Failu
     )?;
     match omitted {
         0 => Ok(()),
-        _ => Err(Failure::error(format!("{} cannot be copied", count(omitted, "item"))).hint(
-            "events that use a schema that is left out are unreadable, and a new schema may get its ID",
-        )),
+        _ => Err(Failure::error(format!("{} cannot be copied", count(omitted, "item")))
+            .hint("events that use a schema that is left out are unreadable")),
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use highwater_client::schema::{Compatibility, Definition, Mode, SchemaType, Settings};
+use highwater_client::schema::{Compatibility, Definition, Guid, Mode, SchemaType, Settings};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_yaml_ng::Value;
@@ -33,6 +33,11 @@ pub(crate) struct VersionEntry {
     /// The number by which references in the files name this entry. The registry may choose another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<i32>,
+    /// The ID to register the schema with, together with `version` and `guid`, if those are free.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) guid: Option<String>,
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub(crate) schema_type: Option<Named<SchemaType>>,
     /// The level at which this entry alone is checked.
@@ -111,6 +116,18 @@ impl SubjectEntry {
 }
 
 impl VersionEntry {
+    /// Returns the ID and the GUID that the entry asks for.
+    pub(crate) fn identity(&self) -> Result<Option<(i32, Option<Guid>)>, Failure> {
+        let parse =
+            |text| Guid::parse(text).ok_or_else(|| Failure::usage("'guid' is not a valid UUID"));
+        match (self.id, self.guid.as_deref().map(parse).transpose()?) {
+            (None, None) => Ok(None),
+            (None, Some(_)) => Err(Failure::usage("'guid' needs an 'id'")),
+            (Some(..=0), _) => Err(Failure::usage("'id' must be at least 1")),
+            (Some(id), guid) => Ok(Some((id, guid))),
+        }
+    }
+
     /// Reads the schema. The result has no references, because only a plan can number them.
     pub(crate) fn definition(&self) -> Result<Definition, Failure> {
         let schema_type = self.schema_type.map(|it| it.0);

@@ -3,17 +3,20 @@
 //! The plan is played through on a copy of the subjects, so each new version is checked against
 //! the versions and the settings that will exist by then.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use highwater_client::schema::{
-    Compatibility, Definition, Mode, Reference, SchemaVersion, Settings,
+    Compatibility, Definition, Guid, Mode, Reference, SchemaVersion, Settings,
 };
 
 use super::{Action, Change, Step};
 use crate::failure::{Exit, Failure};
 use crate::manifest::{Manifest, ReferenceEntry, SubjectEntry, VersionEntry, matches_any};
 use crate::output::count;
-use crate::schema::{REGISTRY, Snapshot, change_to, is_same_metadata};
+use crate::schema::import_plan::is_same;
+use crate::schema::{
+    IDS_SKIPPED_AFTER_COPY, REGISTRY, Slot, Snapshot, change_to, is_same_metadata,
+};
 use crate::shell::printable;
 
 /// The registration of one version.
@@ -25,6 +28,20 @@ pub(crate) struct Registration {
     pub(crate) version: i32,
     /// The level for this registration alone, and the subject's settings to restore afterwards.
     pub(crate) level: Option<(Compatibility, Settings)>,
+    /// Present if the version keeps the ID that its entry states.
+    pub(crate) kept_id: Option<KeptId>,
+    /// The highest ID to reserve first, so that no other schema takes one that a later step keeps.
+    pub(crate) reserved_id: Option<i32>,
+}
+
+/// What importing a version with its ID needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeptId {
+    pub(crate) id: i32,
+    pub(crate) guid: Option<Guid>,
+    /// The subject's settings, and those of the whole registry.
+    pub(crate) settings: Settings,
+    pub(crate) registry: Settings,
 }
 
 struct Planner<'a> {
@@ -35,12 +52,14 @@ struct Planner<'a> {
     default_level: Compatibility,
     /// The version numbers of each subject's entries that are already planned.
     numbers: BTreeMap<&'a str, Vec<i32>>,
+    /// A version for each ID that exists or that a step keeps.
+    ids: HashMap<i32, Slot>,
     steps: Vec<Step>,
 }
 
 impl Step {
     /// Plans the declared subjects. `state` has them, their settings and whatever they refer to;
-    /// with `prunes`, it has every subject.
+    /// with `prunes`, or if an entry has an ID, it has every subject.
     pub(crate) fn subjects(
         manifest: &Manifest,
         state: Snapshot,
@@ -48,7 +67,8 @@ impl Step {
         prunes: bool,
     ) -> Result<Vec<Self>, Failure> {
         let (declared, (numbers, steps)) = (&manifest.subjects, Default::default());
-        let mut planner = Planner { declared, state, default_level, numbers, steps };
+        let ids = state.versions.iter().map(|(slot, it)| (it.id, slot.clone())).collect();
+        let mut planner = Planner { declared, state, default_level, numbers, ids, steps };
         let registry = manifest.schema_registry.iter().map(|entry| (REGISTRY, entry));
         let subjects = declared.iter().map(|(name, entry)| (name.as_str(), entry));
         let scopes: Vec<_> = registry.chain(subjects).collect();
@@ -62,6 +82,7 @@ impl Step {
             planner.set(subject, wanted)?;
         }
         planner.plan_versions()?;
+        planner.reserve_ids();
         if prunes {
             planner.prune(&manifest.prune.subjects);
         }
@@ -144,6 +165,28 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
+    /// Lets the first registration reserve the kept IDs, and those that their registry may have
+    /// used besides.
+    fn reserve_ids(&mut self) {
+        let registrations = self.steps.iter_mut().filter_map(|step| match &mut step.action {
+            Action::RegisterSchema(registration) => Some(registration),
+            _ => None,
+        });
+        let mut registrations: Vec<_> = registrations.collect();
+        let highest = registrations.iter().filter_map(|it| Some(it.kept_id?.id)).max();
+        if let Some(first) = registrations.first_mut() {
+            first.reserved_id = highest.map(|id| id.saturating_add(IDS_SKIPPED_AFTER_COPY));
+        }
+    }
+
+    /// Whether an ID is unused, or belongs to this schema.
+    fn may_keep(&self, id: i32, guid: Option<Guid>, stored: &Definition) -> bool {
+        let removed = self.state.used_ids.removed.get(&id);
+        let current = self.ids.get(&id).map(|slot| &self.state.versions[slot].definition);
+        current.is_none_or(|it| is_same(it, stored))
+            && removed.zip(guid).is_none_or(|(it, guid)| it.guid == guid)
+    }
+
     fn planned(&self, subject: &str) -> &[i32] {
         self.numbers.get(subject).map_or(&[], Vec::as_slice)
     }
@@ -187,7 +230,10 @@ impl<'a> Planner<'a> {
         let definition = entry.definition()?.references(references?);
         let (own, registry) = (self.state.settings_of(subject), self.state.settings_of(REGISTRY));
         let normalizes = own.normalize.or(registry.normalize) == Some(true);
-        if let Some(existing) = self.find(subject, entry, &definition, normalizes, is_last) {
+        let identity = entry.identity()?;
+        let existing = self.find(subject, entry, &definition, normalizes, is_last);
+        // Entries with IDs stay separate versions, even if they differ only in metadata or order.
+        if let Some(existing) = existing.filter(|it| it.id != 0 || identity.is_none()) {
             let is_new = |number: &i32| self.state.versions[&(subject.to_owned(), *number)].id == 0;
             if existing.id != 0 && self.planned(subject).iter().any(is_new) {
                 let number = existing.version;
@@ -203,11 +249,18 @@ impl<'a> Planner<'a> {
             return Err(not_writable(mode));
         }
         let schema = self.state.parse(&definition).map_err(Failure::usage)?;
-        let number = self
+        let next = self
             .state
             .versions_of(subject)
             .next_back()
             .map_or(1, |it| it.version.saturating_add(1));
+        let mut stored = definition.clone();
+        stored.text = schema.text();
+        let wanted = entry.version.unwrap_or(next);
+        let kept_id =
+            identity.filter(|(id, guid)| wanted >= next && self.may_keep(*id, *guid, &stored));
+        let kept_id = kept_id.map(|(id, guid)| KeptId { id, guid, settings: own, registry });
+        let number = if kept_id.is_some() { wanted } else { next };
         let usual_level =
             own.compatibility.or(registry.compatibility).unwrap_or(self.default_level);
         let level = entry.compatibility.map_or(usual_level, |it| it.0);
@@ -221,12 +274,25 @@ impl<'a> Planner<'a> {
         let mut how = format!("version {number}, {}", definition.schema_type);
         how.extend(entry.file.iter().map(|file| format!(", from {}", file.display())));
         how.extend((level != usual_level).then(|| format!(", checked at level {level}")));
-        let mut stored = definition.clone();
-        stored.text = if normalizes { schema.normalized_text() } else { schema.text() };
+        how.extend(entry.id.map(|id| match kept_id {
+            Some(_) => format!(", ID {id}"),
+            None => format!(", with a new ID because ID {id} or its version is taken"),
+        }));
+        match kept_id {
+            Some(kept) => _ = self.ids.insert(kept.id, (subject.to_owned(), number)),
+            None if normalizes => stored.text = schema.normalized_text(),
+            None => {}
+        }
         self.state.insert(SchemaVersion::new(subject, number, 0, stored));
         let level = (level != usual_level).then_some((level, own));
-        let registration =
-            Registration { subject: subject.to_owned(), definition, version: number, level };
+        let registration = Registration {
+            subject: subject.to_owned(),
+            definition,
+            version: number,
+            level,
+            kept_id,
+            reserved_id: None,
+        };
         let action = Action::RegisterSchema(Box::new(registration));
         self.steps.push(Step::new(Change::Add, resource(subject), how, action));
         Ok(number)

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use highwater_client::schema::{Definition, Mode, SchemaVersion, Settings};
+use highwater_client::schema::{Definition, Mode, SchemaVersion, Settings, UsedIds};
 use highwater_schemas::subject_problem;
 
 use super::snapshot::{REGISTRY, Slot, Snapshot, is_same_metadata, slot_of};
@@ -18,6 +18,10 @@ pub(crate) enum ExistingSettings {
 /// The changes that make a registry contain another.
 #[derive(Debug, Default)]
 pub(crate) struct ImportPlan {
+    /// The IDs to reserve first, unless the versions cover them.
+    pub(crate) reserved: Option<UsedIds>,
+    /// Describes each ID of a deleted schema that the target has given to another.
+    pub(crate) reissued: Vec<String>,
     /// The versions to add. Each refers only to existing versions and to earlier stages.
     pub(crate) stages: Vec<Vec<SchemaVersion>>,
     /// The versions to soft-delete afterwards. Only earlier stages refer to each.
@@ -39,6 +43,10 @@ impl ImportPlan {
         let mut plan = Self::default();
         let depths = plan.canonicalize(&mut source, target);
         plan.find_conflicts(&source, target);
+        if policy == ExistingSettings::Keep {
+            plan.find_removed_ids(&source, target);
+        }
+        plan.reserve_ids(&mut source, target);
 
         // The highest ID goes first, so that a client that registers a schema meanwhile cannot get
         // an ID that is still to be imported.
@@ -99,7 +107,7 @@ impl ImportPlan {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.subjects.is_empty() && self.registry.is_none()
+        self.subjects.is_empty() && self.registry.is_none() && self.reserved.is_none()
     }
 
     /// Puts the definitions into the form in which the broker stores them, and removes those that
@@ -142,6 +150,33 @@ impl ImportPlan {
         depths
     }
 
+    fn reserve_ids(&mut self, source: &mut Snapshot, target: &Snapshot) {
+        let mut ids = std::mem::take(&mut source.used_ids);
+        ids.removed.retain(|id, _| !target.used_ids.removed.contains_key(id));
+        for version in target.versions.values() {
+            if ids.removed.remove(&version.id).is_some_and(|it| Some(it.guid) != version.guid) {
+                self.reissued.push(describe(version));
+            }
+        }
+        let is_needed = ids.highest > source.highest_id().max(target.highest_id())
+            || ids.overflow > target.used_ids.overflow
+            || !ids.removed.is_empty();
+        self.reserved = is_needed.then_some(ids);
+    }
+
+    /// Finds the IDs that the target has used for another schema, which it has deleted permanently.
+    /// Only the GUID remains to compare, so the source must be a copy of a Highwater registry.
+    fn find_removed_ids(&mut self, source: &Snapshot, target: &Snapshot) {
+        for version in source.versions.values() {
+            let guids =
+                target.used_ids.removed.get(&version.id).map(|it| it.guid).zip(version.guid);
+            if guids.is_some_and(|(removed, own)| removed != own) {
+                let why = "that ID was another schema, which is permanently deleted";
+                self.conflicts.push(format!("{}: {why}", describe(version)));
+            }
+        }
+    }
+
     fn find_conflicts(&mut self, source: &Snapshot, target: &Snapshot) {
         let mut by_id: HashMap<i32, &SchemaVersion> =
             target.versions.values().map(|it| (it.id, it)).collect();
@@ -173,7 +208,8 @@ pub(crate) fn describe(version: &SchemaVersion) -> String {
     format!("version {} of '{}' (ID {})", version.version, version.subject, version.id)
 }
 
-fn is_same(a: &Definition, b: &Definition) -> bool {
+/// Whether two stored definitions are one schema.
+pub(crate) fn is_same(a: &Definition, b: &Definition) -> bool {
     (a.schema_type, &a.text, &a.references) == (b.schema_type, &b.text, &b.references)
         && is_same_metadata(a, b)
 }

@@ -4,12 +4,17 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use highwater_client::schema::{
     Compatibility, Definition, Reference, SchemaType, SchemaVersion, Settings, SettingsChange,
+    UsedIds,
 };
 use highwater_schemas::{Import, Schema};
 use serde_json::{Map, Value};
 
 /// The key of the registry's own settings in [`Snapshot::settings`]. No subject has this name.
 pub(crate) const REGISTRY: &str = "";
+
+/// The IDs that a registry skips when it is rebuilt from a backup or an export. The original may
+/// have assigned them later, and clients cache them.
+pub(crate) const IDS_SKIPPED_AFTER_COPY: i32 = 100_000;
 
 /// A subject and a version number.
 pub(crate) type Slot = (String, i32);
@@ -24,11 +29,19 @@ pub(crate) struct Snapshot {
     pub(crate) versions: BTreeMap<Slot, SchemaVersion>,
     /// By subject. It has no entry without a value.
     pub(crate) settings: BTreeMap<String, Settings>,
+    /// Empty unless they were read too.
+    pub(crate) used_ids: UsedIds,
 }
 
 impl Snapshot {
+    /// Whether it has neither versions nor settings.
     pub(crate) fn is_empty(&self) -> bool {
         self.versions.is_empty() && self.settings.is_empty()
+    }
+
+    /// Returns the highest ID that is known to be used, or 0.
+    pub(crate) fn highest_id(&self) -> i32 {
+        self.versions.values().map(|version| version.id).fold(self.used_ids.highest, i32::max)
     }
 
     pub(crate) fn insert(&mut self, version: SchemaVersion) {

@@ -38,6 +38,7 @@ mod publish;
 mod registry;
 mod routing;
 mod types;
+mod used_ids;
 
 pub(crate) use cache::PrefixCache;
 pub use enums::{Compatibility, Mode, SchemaType};
@@ -52,6 +53,7 @@ pub use types::{
     CompatibilityCheck, Definition, Deleted, EffectiveSettings, Reference, Registered,
     SchemaVersion, Settings, Subject,
 };
+pub use used_ids::{RemovedSchema, UsedIds};
 
 use bytes::Bytes;
 

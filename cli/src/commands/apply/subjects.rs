@@ -1,11 +1,14 @@
 //! Reads what the plan for subjects needs from the cluster, and registers schemas.
 
-use highwater_client::schema::{Compatibility, Schemas};
+use highwater_client::reason;
+use highwater_client::schema::{Compatibility, SchemaVersion, Schemas, UsedIds};
 
 use crate::commands::Session;
+use crate::commands::schema::import::{Import, reserve_ids};
 use crate::commands::schema::read::{self, failed};
 use crate::failure::Failure;
 use crate::manifest::Manifest;
+use crate::output::notice;
 use crate::plan::{Registration, Step};
 use crate::schema::{REGISTRY, Snapshot, change_to};
 
@@ -19,11 +22,13 @@ pub(super) async fn plan(
         return Ok(Vec::new());
     }
     let failed = failed("reading the schema registry");
+    let entries = manifest.subjects.values().flat_map(|entry| &entry.versions);
+    let has_ids = entries.clone().any(|entry| entry.id.is_some());
     let mut state = match prunes {
+        _ if has_ids => read::all_with_ids(schemas).await.map_err(&failed)?,
         true => read::all(schemas).await.map_err(&failed)?,
         false => Snapshot::default(),
     };
-    let entries = manifest.subjects.values().flat_map(|entry| &entry.versions);
     let referenced = entries.flat_map(|entry| &entry.references).map(|it| &it.subject);
     let mut subjects: Vec<&String> = manifest.subjects.keys().chain(referenced).collect();
     subjects.sort();
@@ -47,8 +52,28 @@ pub(super) async fn register(
     session: &Session,
     schemas: &Schemas,
     context: &str,
-    Registration { subject, definition, version, level }: &Registration,
+    Registration { subject, definition, version, level, kept_id, reserved_id }: &Registration,
 ) -> Result<(), Failure> {
+    if let Some(id) = reserved_id {
+        let mut ids = UsedIds::default();
+        ids.highest = *id;
+        reserve_ids(schemas, &ids).await?;
+    }
+    if let Some(kept) = kept_id {
+        let mut wanted = SchemaVersion::new(subject, *version, kept.id, definition.clone());
+        wanted.guid = kept.guid;
+        let why = match Import::version(schemas, &wanted, kept.settings, kept.registry).await {
+            Err(failure) if failure.has_reason(reason::NOT_ALLOWED) => {
+                "that needs 'admin' on the subject"
+            }
+            // The plan cannot see the subjects that the caller may not read.
+            Err(failure) if failure.has_reason(reason::SCHEMA_OPERATION_NOT_PERMITTED) => {
+                "the registry does not accept it"
+            }
+            imported => return imported,
+        };
+        notice(&format!("warning: {context}: ID {} is not kept, because {why}", kept.id));
+    }
     let update = async |change| {
         session.with_timeout(context, schemas.update_settings(Some(subject), change)).await
     };
@@ -67,7 +92,7 @@ pub(super) async fn register(
     match registered?.version.version {
         number if number == *version => Ok(()),
         number => Err(Failure::error(format!(
-            "{context}: the schema is version {number}, because the subject has changed since the plan"
+            "{context}: the schema is version {number}, not {version} as planned; repeat the command"
         ))),
     }
 }

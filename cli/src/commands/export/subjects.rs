@@ -35,6 +35,8 @@ fn entry(registry: &Snapshot, version: &SchemaVersion, level: Compatibility) -> 
     };
     VersionEntry {
         version: Some(version.version),
+        id: Some(version.id),
+        guid: version.guid.map(|guid| guid.to_string()),
         schema_type: Some(Named(definition.schema_type)),
         compatibility: is_break.then_some(Named(Compatibility::None)),
         file: None,

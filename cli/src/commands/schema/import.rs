@@ -1,4 +1,4 @@
-//! Copies schemas into the cluster with their IDs, for `schema import` and `backup restore`.
+//! Copies schemas into the cluster with their IDs, for `schema import`, `backup restore` and `apply`.
 //!
 //! Only the subjects that change are put into IMPORT mode, and they leave it even if the import
 //! fails or is interrupted. Every step can be repeated.
@@ -8,7 +8,7 @@ use std::pin::pin;
 
 use futures::stream::{self, StreamExt};
 use highwater_client::reason;
-use highwater_client::schema::{Mode, Schemas, Settings, SettingsChange};
+use highwater_client::schema::{Mode, SchemaVersion, Schemas, Settings, SettingsChange, UsedIds};
 
 use super::read::{self, failed};
 use crate::failure::Failure;
@@ -22,6 +22,8 @@ use crate::views::SchemaImportView;
 const CONCURRENT_REQUESTS: usize = 16;
 /// The number of conflicts that are printed.
 const CONFLICTS_SHOWN_MAX: usize = 20;
+const MODE_HINT: &str =
+    "subjects may still be in IMPORT mode, which 'broker-cli schema list' shows";
 
 /// An import that has passed its checks.
 pub(crate) struct Import {
@@ -45,9 +47,15 @@ impl Import {
         source: Snapshot,
         policy: ExistingSettings,
     ) -> Result<Self, Failure> {
-        let target = read::all(schemas).await.map_err(failed("reading the schema registry"))?;
+        let target =
+            read::all_with_ids(schemas).await.map_err(failed("reading the schema registry"))?;
         let plan = ImportPlan::new(source, &target, policy);
         if plan.conflicts.is_empty() {
+            for version in plan.reissued.iter().take(CONFLICTS_SHOWN_MAX) {
+                notice(&format!(
+                    "warning: the cluster's {version} has the ID of a deleted schema, whose records it would decode"
+                ));
+            }
             let registry = target.settings_of(REGISTRY);
             return Ok(Self { schemas: schemas.clone(), plan, registry });
         }
@@ -87,12 +95,28 @@ impl Import {
         };
         let opened = opened.take();
         let closed = for_each(&opened, &Cell::new(false), |it| self.close(it)).await;
-        let hint = "subjects may still be in IMPORT mode, which 'broker-cli schema list' shows";
         match (written, closed) {
             (Ok(()), Ok(())) => self.set_registry_settings().await,
             (Err(failure), Ok(())) => Err(failure),
-            (Err(failure), Err(_)) | (Ok(()), Err(failure)) => Err(failure.and_hint(hint)),
+            (Err(failure), Err(_)) | (Ok(()), Err(failure)) => Err(failure.and_hint(MODE_HINT)),
         }
+    }
+
+    /// Imports a single version, and leaves its subject with `settings`. `registry` has the settings
+    /// of the whole registry.
+    pub(crate) async fn version(
+        schemas: &Schemas,
+        version: &SchemaVersion,
+        settings: Settings,
+        registry: Settings,
+    ) -> Result<(), Failure> {
+        let import = Self { schemas: schemas.clone(), plan: ImportPlan::default(), registry };
+        let subject = &version.subject;
+        import.open(subject, settings).await.map_err(|failure| failure.and_hint(MODE_HINT))?;
+        let imported = schemas.import(version).await;
+        let closed = import.close(&Opened { subject, settings }).await;
+        closed.map_err(|failure| failure.and_hint(MODE_HINT))?;
+        imported.map(drop).map_err(failed(&format!("importing {}", describe(version))))
     }
 
     async fn write<'a>(
@@ -100,6 +124,9 @@ impl Import {
         must_stop: &Cell<bool>,
         opened: &RefCell<Vec<Opened<'a>>>,
     ) -> Result<(), Failure> {
+        if let Some(ids) = &self.plan.reserved {
+            reserve_ids(&self.schemas, ids).await?;
+        }
         let subjects = self.plan.subjects.iter();
         for_each(subjects, must_stop, async |(subject, settings): (&'a String, &Settings)| {
             let result = self.open(subject, *settings).await;
@@ -171,6 +198,19 @@ impl Import {
         let scope = subject.map_or("the registry".to_owned(), |subject| format!("'{subject}'"));
         let updated = self.schemas.update_settings(subject, change).await;
         updated.map(drop).map_err(failed(&format!("changing the settings of {scope}")))
+    }
+}
+
+/// Reserves IDs, or warns if the caller or the broker cannot.
+pub(crate) async fn reserve_ids(schemas: &Schemas, ids: &UsedIds) -> Result<(), Failure> {
+    match schemas.reserve_ids(ids).await {
+        Err(error) if read::is_denied_or_unsupported(&error) => {
+            notice(&format!(
+                "warning: a new schema may get an ID that the original registry used: {error}"
+            ));
+            Ok(())
+        }
+        reserved => reserved.map_err(failed("reserving schema IDs")),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads the cluster's registry into a [`Snapshot`]. The client's timeout applies to each request.
 
-use highwater_client::schema::{Deleted, EffectiveSettings, Schemas, VersionFilter};
+use highwater_client::schema::{Deleted, EffectiveSettings, Schemas, UsedIds, VersionFilter};
 use highwater_client::{Admin, AdminError, Code, reason};
 
 use crate::commands::Session;
@@ -25,7 +25,7 @@ pub(crate) async fn all_if_supported(
     if cluster.broker.feature_level < FEATURE_LEVEL {
         return Ok(Snapshot::default());
     }
-    match all(schemas).await {
+    match all_with_ids(schemas).await {
         Err(error) if error.code() == Code::Unimplemented => Ok(Snapshot::default()),
         read => read.map_err(failed("reading the schema registry")),
     }
@@ -48,6 +48,24 @@ pub(crate) async fn all(schemas: &Schemas) -> Result<Snapshot, AdminError> {
         snapshot.set_settings(REGISTRY, settings.own);
     }
     Ok(snapshot)
+}
+
+/// Like [`all`], with the used IDs.
+pub(crate) async fn all_with_ids(schemas: &Schemas) -> Result<Snapshot, AdminError> {
+    let snapshot = all(schemas).await?;
+    Ok(Snapshot { used_ids: used_ids(schemas).await?, ..snapshot })
+}
+
+/// Returns none if the caller may not read them, or if the broker is too old to list them.
+async fn used_ids(schemas: &Schemas) -> Result<UsedIds, AdminError> {
+    match schemas.used_ids().await {
+        Err(error) if is_denied_or_unsupported(&error) => Ok(UsedIds::default()),
+        used => used,
+    }
+}
+
+pub(super) fn is_denied_or_unsupported(error: &AdminError) -> bool {
+    error.reason() == reason::NOT_ALLOWED || error.code() == Code::Unimplemented
 }
 
 /// Returns the settings of the whole registry, if the caller may read them.

@@ -51,6 +51,8 @@ struct ReferenceBody {
 #[derive(Default)]
 struct Part {
     versions: Vec<SchemaVersion>,
+    /// Includes the versions that are left out.
+    highest_id: i32,
     settings: Settings,
     omitted: Vec<String>,
 }
@@ -89,6 +91,7 @@ pub(super) async fn read(
         snapshot.set_settings(subject, part.settings);
         part.versions.into_iter().for_each(|version| snapshot.insert(version));
         omitted.extend(part.omitted);
+        snapshot.used_ids.highest = snapshot.used_ids.highest.max(part.highest_id);
     }
     snapshot.set_settings(REGISTRY, global.settings);
     pin_latest_references(&mut snapshot);
@@ -126,7 +129,9 @@ impl Reader<'_> {
             return Ok(part);
         };
         for number in all {
-            let body = self.registry.find(&format!("{path}/{number}?deleted=true")).await?;
+            let body: Option<VersionBody> =
+                self.registry.find(&format!("{path}/{number}?deleted=true")).await?;
+            part.highest_id = part.highest_id.max(body.as_ref().map_or(0, |body| body.id));
             let missing =
                 || format!("version {number} of '{subject}': the source does not return it");
             match body.ok_or_else(missing).and_then(|body| self.version(subject, number, body)) {

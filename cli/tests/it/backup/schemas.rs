@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{assert_exit, backup_path, files, topic_names};
 use crate::cluster::Cluster;
-use crate::schemas::{ORDER_BROKEN, ORDER_V1, ORDER_V2, prefixed, register, send, versions};
+use crate::schemas::{ORDER_BROKEN, ORDER_V1, ORDER_V2, prefixed, register, send, versions, write};
 
 const DECODED: &str = "{\"id\":\"o-1\"}\n";
 
@@ -111,4 +111,52 @@ fn subject_with_the_longest_name_is_restored() {
     let target = Cluster::start();
     target.run_ok(&["backup", "restore", path]);
     assert_eq!(versions(&target, subject), versions(&cluster, subject));
+}
+
+fn delete_permanently(cluster: &Cluster, subject: &str) {
+    cluster.run_ok(&["schema", "delete", subject]);
+    cluster.run_ok(&["schema", "delete", subject, "--permanent", "--yes"]);
+}
+
+#[test]
+fn restore_reissues_neither_deleted_ids_nor_those_from_after_the_backup() {
+    let cluster = start();
+    let path = &backup_path(&cluster);
+    delete_permanently(&cluster, "orders-value");
+    cluster.run_ok(&["backup", "create", path]);
+    let later = register(&cluster, "later", ORDER_BROKEN, &[]);
+
+    let target = Cluster::start();
+    target.run_ok(&["backup", "restore", path]);
+    assert!(register(&target, "new", "\"int\"", &["--type", "avro"]) > later);
+    assert_eq!(register(&target, "orders-value", ORDER_V1, &[]), 1);
+    assert_eq!(target.run_ok(&["consume", "orders", "--decode"]), DECODED);
+}
+
+#[test]
+fn dry_run_detects_an_id_that_the_cluster_has_used_and_deleted() {
+    let (cluster, target) = (start(), Cluster::start());
+    let path = &backup_path(&cluster);
+    cluster.run_ok(&["backup", "create", path]);
+    register(&target, "other", ORDER_BROKEN, &[]);
+    delete_permanently(&target, "other");
+    assert_exit(&target.cli(&["backup", "restore", path, "--dry-run"]), 1, "permanently deleted");
+}
+
+#[test]
+fn backup_is_restored_after_an_export_was_applied() {
+    let cluster = start();
+    let path = &backup_path(&cluster);
+    // It is exported first, although it has the highest ID.
+    register(&cluster, "bills-value", ORDER_BROKEN, &[]);
+    cluster.run_ok(&["backup", "create", path]);
+    let export = cluster.run_ok(&["export"]);
+
+    let target = Cluster::start();
+    target.run_ok(&["apply", &write(&target, "export.yaml", &export)]);
+    assert_eq!(target.run_ok(&["export"]), export);
+    register(&target, "new", "\"int\"", &["--type", "avro"]);
+    target.run_ok(&["backup", "restore", path]);
+    assert_eq!(target.run_ok(&["consume", "orders", "--decode"]), DECODED);
+    assert_eq!(versions(&target, "orders-value"), versions(&cluster, "orders-value"));
 }

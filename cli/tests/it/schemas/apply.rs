@@ -74,6 +74,11 @@ fn mistakes_fail_in_the_plan() {
         (format!("b: {}, c: {}", using("c"), using("b")), "cycle"),
         (format!("b: {}", using("nothing")), "which has no versions"),
         ("b: {versions: [{file: missing.avsc}]}".to_owned(), "missing.avsc"),
+        (format!("b: {{versions: [{{id: 0, schema: '{ORDER_V1}'}}]}}"), "'id' must be at least 1"),
+        (
+            format!("b: {{versions: [{{id: 9, guid: x, schema: '{ORDER_V1}'}}]}}"),
+            "not a valid UUID",
+        ),
         ("b: {versions: [{}]}".to_owned(), "either 'file' or 'schema'"),
         ("'': {compatibility: none}".to_owned(), "has an empty name"),
         ("b: {compatibility: strict}".to_owned(), "not a valid compatibility level"),
@@ -104,7 +109,7 @@ fn export_rebuilds_a_history_with_gaps_and_breaks_and_prune_deletes_referrers_fi
     let bills = target.json(&["schema", "get", "bills", "-o", "json"]);
     assert_eq!(
         bills["references"],
-        json!([{"name": "money.proto", "subject": "money", "version": 1}])
+        json!([{"name": "money.proto", "subject": "money", "version": 2}])
     );
     assert_eq!(target.run_ok(&["schema", "get", "orders"]).trim(), ORDER_BROKEN);
     assert_eq!(target.run_ok(&["schema", "mode"]), "READONLY\n");
@@ -115,4 +120,18 @@ fn export_rebuilds_a_history_with_gaps_and_breaks_and_prune_deletes_referrers_fi
         target.json(&["schema", "list", "-o", "json"]).as_array().unwrap().len()
     };
     assert_eq!((prune("money"), prune("money, 'b*'")), (3, 1));
+}
+
+#[test]
+fn entry_keeps_its_id_unless_another_schema_has_it() {
+    let cluster = Cluster::start();
+    register(&cluster, "other", ORDER_BROKEN, &[]);
+    let entry = |id, schema| format!("{{versions: [{{id: {id}, schema: '{schema}'}}]}}");
+    let text = format!("subjects: {{a: {}, b: {}}}", entry(1, ORDER_V1), entry(2, ORDER_V2));
+    let file = &write(&cluster, "shop.yaml", text);
+    assert!(cluster.run_ok(&["apply", file]).contains("with a new ID because ID 1"));
+    let id = |subject| cluster.json(&["schema", "get", subject, "-o", "json"])["id"].clone();
+    assert_eq!(["other", "a", "b"].map(id), [1, 100_003, 2]);
+    assert_eq!(cluster.run_ok(&["schema", "mode", "b"]), "READWRITE (default)\n");
+    assert_eq!(cluster.run_ok(&["apply", "--plan", file]), "");
 }

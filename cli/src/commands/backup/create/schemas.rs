@@ -13,7 +13,7 @@ use crate::commands::backup::warn;
 use crate::commands::schema::read;
 use crate::failure::Failure;
 
-/// Saves the whole registry, unless it is empty. This follows reading the records, so that the run
+/// Saves the whole registry, unless it is unused. This follows reading the records, so that the run
 /// has the schema of each. An unchanged registry reuses the files of the previous run.
 pub(super) async fn save(
     session: &Session,
@@ -22,7 +22,7 @@ pub(super) async fn save(
     staging: &Staging,
 ) -> Result<Option<SavedSchemas>, Failure> {
     let snapshot = read::all_if_supported(session, &client.admin(), &client.schemas()).await?;
-    if snapshot.is_empty() {
+    if snapshot.is_empty() && snapshot.highest_id() == 0 {
         return Ok(None);
     }
     let previous = backup_dir.runs().next_back().and_then(|it| backup_dir.load(it).ok()?.schemas);

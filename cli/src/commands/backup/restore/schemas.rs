@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use highwater_client::schema::{SchemaVersion, Schemas};
+use highwater_client::schema::{SchemaVersion, Schemas, UsedIds};
 
 use super::Restorer;
 use super::plan::Plan;
@@ -16,7 +16,7 @@ use crate::commands::schema::import::Import;
 use crate::commands::schema::read::FEATURE_LEVEL;
 use crate::failure::Failure;
 use crate::schema::import_plan::{ExistingSettings, describe};
-use crate::schema::{Slot, Snapshot, slot_of};
+use crate::schema::{IDS_SKIPPED_AFTER_COPY, Slot, Snapshot, slot_of};
 
 const SKIP_HINT: &str = "--skip-schemas restores the records without their schemas";
 
@@ -45,12 +45,14 @@ impl Restorer<'_> {
             runs.insert(backup_dir.resolve(arguments.run.unwrap_or(RunChoice::Latest))?);
         }
         let (mut source, mut last_read) = (Snapshot::default(), None);
+        let mut used_ids = UsedIds::default();
         for number in runs.into_iter().rev() {
             let Some(saved) = backup_dir.load(number)?.schemas else { continue };
             if last_read.replace(saved.files.clone()).is_some_and(|files| files == saved.files) {
                 continue;
             }
-            match schemas::read(&arguments.backup_dir, &saved) {
+            let saved = schemas::read(&arguments.backup_dir, &saved);
+            match saved.inspect(|saved| add_used_ids(&mut used_ids, saved)) {
                 Ok(saved) if source.is_empty() => source = saved,
                 Ok(older) => add_older(&mut source, &older, number),
                 Err(damage) if arguments.skip_damaged => {
@@ -60,7 +62,8 @@ impl Restorer<'_> {
                 Err(damage) => return Err(Failure::from(damage).hint(SKIP_HINT)),
             }
         }
-        if source.is_empty() {
+        source.used_ids = used_ids;
+        if source.is_empty() && source.highest_id() == 0 {
             return Ok(planned);
         }
         for job in plan.jobs.iter().filter(|job| job.topic.name != job.topic.source) {
@@ -80,6 +83,15 @@ impl Restorer<'_> {
         planned.import = Some(import.map_err(|failure| failure.and_hint(SKIP_HINT))?);
         Ok(planned)
     }
+}
+
+/// Adds the IDs that a run's registry has used, or may have used since. The margin also covers the
+/// deleted schemas that runs of earlier releases do not record.
+fn add_used_ids(ids: &mut UsedIds, saved: &Snapshot) {
+    let with_margin = |id: i32| if id == 0 { 0 } else { id.saturating_add(IDS_SKIPPED_AFTER_COPY) };
+    ids.highest = ids.highest.max(with_margin(saved.highest_id()));
+    ids.overflow = ids.overflow.max(with_margin(saved.used_ids.overflow));
+    ids.removed.extend(saved.used_ids.removed.clone());
 }
 
 /// Adds the schemas that were permanently deleted after run `number`, whose records may use them.

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use highwater_proto::batch::BatchView;
 use highwater_proto::v1;
 use highwater_proto::v1::new_schedule::Time;
+use highwater_proto::v1::user_schedule_service_client::UserScheduleServiceClient;
 use prost::Message;
 
 use crate::admin::{Admin, RetryMode};
-use crate::connections::schedule_service;
+use crate::connections::{MESSAGE_BYTES_MAX, schedule_service};
 use crate::error::AdminError;
 use crate::record::{Header, Record};
 use crate::stored::StoredBatch;
@@ -211,27 +212,37 @@ fn record_of(schedule: v1::Schedule) -> Option<Record> {
 
 /// Selects the schedules that [`Admin::list_schedules`] returns. The default selects all.
 #[derive(Clone, Debug, Default)]
-pub struct ScheduleFilter(v1::ScheduleServiceListRequest);
+pub struct ScheduleFilter {
+    request: v1::ScheduleServiceListRequest,
+    user: Option<String>,
+}
 
 impl ScheduleFilter {
     /// Selects only this topic's schedules.
     #[must_use]
     pub fn topic(mut self, topic: impl Into<String>) -> Self {
-        self.0.topic = topic.into();
+        self.request.topic = topic.into();
         self
     }
 
     /// Selects only IDs that begin with `prefix`.
     #[must_use]
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
-        self.0.prefix = prefix.into();
+        self.request.prefix = prefix.into();
         self
+    }
+
+    /// Selects only the schedules that this user, who need not exist any more, created or last
+    /// replaced. Naming another user than the caller needs `admin` on the cluster.
+    #[must_use]
+    pub fn user(self, user: impl Into<String>) -> Self {
+        Self { user: Some(user.into()), ..self }
     }
 
     /// Selects only schedules in this state, which must be one of [`ScheduleState::LISTED`].
     #[must_use]
     pub fn state(mut self, state: ScheduleState) -> Self {
-        self.0.set_state(state.to_wire());
+        self.request.set_state(state.to_wire());
         self
     }
 
@@ -239,14 +250,14 @@ impl ScheduleFilter {
     /// The list is then not in the order of time.
     #[must_use]
     pub fn with_records(mut self) -> Self {
-        self.0.include_records = true;
+        self.request.include_records = true;
         self
     }
 
     /// Sets the maximum size of a page, up to 1,000. Default: 100.
     #[must_use]
     pub fn page_size(mut self, schedules: u32) -> Self {
-        self.0.limit = schedules;
+        self.request.limit = schedules;
         self
     }
 }
@@ -276,13 +287,24 @@ impl Admin {
     /// ```
     pub async fn list_schedules(
         &self,
-        ScheduleFilter(request): ScheduleFilter,
+        ScheduleFilter { request, user }: ScheduleFilter,
     ) -> Result<SchedulePage, AdminError> {
-        let call = async |channel, request| schedule_service(channel).list(request).await;
-        let response = self.call(RetryMode::Always, request.clone(), call).await?;
+        let response = if let Some(user) = user.clone() {
+            let request =
+                v1::UserScheduleServiceListRequest { user, filter: Some(request.clone()) };
+            let call = async |channel, request| {
+                let client = UserScheduleServiceClient::new(channel);
+                client.max_decoding_message_size(MESSAGE_BYTES_MAX).list(request).await
+            };
+            required(self.call(RetryMode::Always, request, call).await?.page, "page")?
+        } else {
+            let call = async |channel, request| schedule_service(channel).list(request).await;
+            self.call(RetryMode::Always, request.clone(), call).await?
+        };
         let page_token = Some(response.next_page_token).filter(|token| !token.is_empty());
-        let next = page_token.map(|page_token| {
-            ScheduleFilter(v1::ScheduleServiceListRequest { page_token, ..request })
+        let next = page_token.map(|page_token| ScheduleFilter {
+            request: v1::ScheduleServiceListRequest { page_token, ..request },
+            user,
         });
         let schedules = response.schedules.into_iter().map(|it| Schedule::new(self, it)).collect();
         Ok(SchedulePage { schedules, next })

@@ -1,4 +1,5 @@
-//! ScheduleService of one listener. The rules and permissions are in [`crate::service`].
+//! ScheduleService and UserScheduleService of one listener. The rules and permissions are in
+//! [`crate::service`].
 
 use highwater_proto::v1;
 use tonic::{Request, Response, Status};
@@ -11,6 +12,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ScheduleService/Create", context, create);
     calls.unary("/highwater.v1.ScheduleService/Cancel", context, cancel);
     calls.unary("/highwater.v1.ScheduleService/List", context, list);
+    calls.unary("/highwater.v1.UserScheduleService/List", context, list_of_user);
 }
 
 async fn create(
@@ -35,5 +37,16 @@ async fn list(
     request: Request<v1::ScheduleServiceListRequest>,
 ) -> Result<Response<v1::ScheduleServiceListResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    context.respond(context.list_schedules(&caller, request.into_inner(), timeout).await)
+    context.respond(context.list_schedules(&caller, request.into_inner(), None, timeout).await)
+}
+
+async fn list_of_user(
+    context: ListenerContext,
+    request: Request<v1::UserScheduleServiceListRequest>,
+) -> Result<Response<v1::UserScheduleServiceListResponse>, Status> {
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    let v1::UserScheduleServiceListRequest { user, filter } = request.into_inner();
+    let page =
+        context.list_schedules(&caller, filter.unwrap_or_default(), Some(&user), timeout).await;
+    context.respond(page.map(|page| v1::UserScheduleServiceListResponse { page: Some(page) }))
 }

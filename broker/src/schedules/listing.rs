@@ -7,9 +7,12 @@ use highwater_proto::v1::{self, ScheduleState};
 
 use super::validation::invalid;
 use super::{Deadline, ScheduleError, Schedules};
+use crate::cluster::require_level;
 use crate::error::BrokerError;
 use crate::join::join_all;
 
+/// The feature level from which every coordinator filters by user.
+const USER_FILTER_LEVEL: u32 = 7;
 /// The size of a page if the request sets none.
 const PAGE_DEFAULT: u32 = 100;
 /// In each round, a partition lists at most this fraction of the page. Whatever lies beyond the
@@ -58,13 +61,18 @@ type Listed = (Vec<(Cursor, v1::Schedule)>, Option<Cursor>);
 
 impl Schedules {
     /// Returns one page of the schedules that pass the request's filters and `is_visible`.
+    /// Unless `user` is empty, it selects only that user's.
     pub(crate) async fn list(
         &self,
         mut request: v1::ScheduleServiceListRequest,
+        user: &str,
         is_visible: impl Fn(&v1::Schedule) -> bool,
         deadline: Deadline,
     ) -> Result<v1::ScheduleServiceListResponse, ScheduleError> {
         let start = check(&mut request)?;
+        if !user.is_empty() {
+            require_level(USER_FILTER_LEVEL, self.context.node.shared_view().feature_level)?;
+        }
         let (partitions, limit) = (self.partitions().await?, request.limit as usize);
         let (mut page, mut next) = (Vec::new(), Some(start).filter(|it| it.partition < partitions));
         for _ in 0..ROUNDS_MAX {
@@ -72,8 +80,8 @@ impl Schedules {
             let Some(from) = next.filter(|_| !is_full) else { break };
             let listed;
             (listed, next) = match request.include_records {
-                true => self.list_in_turn(&request, partitions, from, deadline).await?,
-                false => self.list_merged(&request, partitions, from, deadline).await?,
+                true => self.list_in_turn(&request, user, partitions, from, deadline).await?,
+                false => self.list_merged(&request, user, partitions, from, deadline).await?,
             };
             page.extend(listed.into_iter().filter(|(_, schedule)| is_visible(schedule)));
         }
@@ -88,13 +96,14 @@ impl Schedules {
     async fn list_merged(
         &self,
         request: &v1::ScheduleServiceListRequest,
+        user: &str,
         partitions: u32,
         from: Cursor,
         deadline: Deadline,
     ) -> Result<Listed, ScheduleError> {
         let limit = request.limit.div_ceil(PAGE_SHARE_DIVISOR);
         let share = v1::ScheduleServiceListRequest { limit, ..request.clone() };
-        let lists = (0..partitions).map(|it| self.list_partition(&share, it, from, deadline));
+        let lists = (0..partitions).map(|it| self.list_partition(&share, user, it, from, deadline));
         let (mut merged, mut end) = (Vec::new(), None::<Cursor>);
         for list in join_all(lists).await {
             let (listed, next) = list?;
@@ -110,11 +119,13 @@ impl Schedules {
     async fn list_in_turn(
         &self,
         request: &v1::ScheduleServiceListRequest,
+        user: &str,
         partitions: u32,
         from: Cursor,
         deadline: Deadline,
     ) -> Result<Listed, ScheduleError> {
-        let (listed, next) = self.list_partition(request, from.partition, from, deadline).await?;
+        let (listed, next) =
+            self.list_partition(request, user, from.partition, from, deadline).await?;
         let following = Cursor { partition: from.partition + 1, ..Cursor::START };
         Ok((listed, next.or(Some(following).filter(|it| it.partition < partitions))))
     }
@@ -122,12 +133,16 @@ impl Schedules {
     async fn list_partition(
         &self,
         request: &v1::ScheduleServiceListRequest,
+        user: &str,
         partition: u32,
         from: Cursor,
         deadline: Deadline,
     ) -> Result<Listed, ScheduleError> {
-        let list =
-            ListSchedules { request: Some(request.clone()), from: Some(from.within(partition)) };
+        let list = ListSchedules {
+            request: Some(request.clone()),
+            from: Some(from.within(partition)),
+            user: user.to_owned(),
+        };
         let response = self.call(partition, Request::List(list), deadline).await?;
         let cursor = |timer| Cursor::new(partition, timer);
         let listed = response.positions.into_iter().map(cursor).zip(response.schedules).collect();

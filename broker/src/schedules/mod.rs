@@ -117,6 +117,7 @@ impl Schedules {
     pub(crate) async fn create(
         &self,
         topic: &TopicView,
+        user: Option<&str>,
         request: v1::ScheduleServiceCreateRequest,
         deadline: Deadline,
     ) -> Result<Vec<v1::Schedule>, ScheduleError> {
@@ -138,7 +139,9 @@ impl Schedules {
                 let (topic, topic_id) = (topic.name.clone(), topic.id.clone());
                 let request =
                     Some(v1::ScheduleServiceCreateRequest { topic, schedules, request_id });
-                let create = Request::Create(CreateSchedules { request, topic_id, metadata_index });
+                let user = user.unwrap_or_default().to_owned();
+                let create =
+                    Request::Create(CreateSchedules { request, topic_id, metadata_index, user });
                 let response = self.call(partition, create, deadline).await?;
                 Ok::<_, ScheduleError>(positions.into_iter().zip(response.schedules))
             });

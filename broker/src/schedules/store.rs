@@ -82,6 +82,8 @@ pub(super) struct Entry {
     pub(super) schedule: v1::Schedule,
     pub(super) topic_id: String,
     pub(super) request_ids: Vec<u64>,
+    /// The user who created or last replaced it; empty if that is unknown.
+    pub(super) user: String,
 }
 
 /// Reads and writes records, and keeps the index equal to the log with the queued records.
@@ -120,9 +122,9 @@ impl Store {
         };
         self.bytes_read += value.as_ref().map_or(0, Bytes::len);
         match decode(offset, value)? {
-            Some(ScheduleRecord { schedule: Some(schedule), topic_id, request_ids, .. }) => {
-                Ok(Entry { schedule, topic_id, request_ids })
-            }
+            Some(ScheduleRecord {
+                schedule: Some(schedule), topic_id, request_ids, user, ..
+            }) => Ok(Entry { schedule, topic_id, request_ids, user }),
             _ => Err(malformed(offset)),
         }
     }
@@ -141,12 +143,12 @@ impl Store {
 
     /// Queues a schedule's new record.
     pub(super) fn put(&mut self, entry: Entry, metadata_index: u64, now_ms: i64) -> Timer {
-        let Entry { schedule, topic_id, request_ids } = entry;
+        let Entry { schedule, topic_id, request_ids, user } = entry;
         let key = key(SCHEDULE_KEY, schedule.id.as_bytes());
         let ended_at_ms = if schedule.state() == v1::ScheduleState::Scheduled { 0 } else { now_ms };
         let schedule = Some(schedule);
         let record =
-            ScheduleRecord { schedule, topic_id, metadata_index, request_ids, ended_at_ms };
+            ScheduleRecord { schedule, topic_id, metadata_index, request_ids, ended_at_ms, user };
         let timer = self.index.insert(&key[1..], self.next_offset(), &record);
         self.queue(key, Some(record.encode_to_vec()));
         timer

@@ -77,7 +77,7 @@ impl PublishPermit<'_> {
         service.reconcile_quota(deposit, || request.encoded_len() as u64);
         service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
         service.authorize_auto_creation(principal, topic)?;
-        service.store_schedules(request, None).await
+        service.store_schedules(principal, request, None).await
     }
 
     /// Like [`Self::publish`], but each record may ask for its own partition.

@@ -41,13 +41,15 @@ impl Service {
             self.reauthorize(principal, Right::Publish, topic)?;
         }
         self.authorize_auto_creation(principal, &request.topic)?;
-        let schedules = self.store_schedules(request, timeout).await.map_err(|it| it.error)?;
+        let schedules =
+            self.store_schedules(principal, request, timeout).await.map_err(|it| it.error)?;
         Ok(v1::ScheduleServiceCreateResponse { schedules })
     }
 
     /// Validates and stores the schedules of an authorized request.
     pub(super) async fn store_schedules(
         &self,
+        principal: &Principal,
         request: v1::ScheduleServiceCreateRequest,
         timeout: Option<Duration>,
     ) -> Result<Vec<v1::Schedule>, PublishError> {
@@ -69,7 +71,8 @@ impl Service {
                 return Err(self.reject_record(&topic.name, mismatch));
             }
         }
-        Ok(self.schedules.create(&topic, request, deadline).await.map_err(CallError::from)?)
+        let created = self.schedules.create(&topic, principal.user(), request, deadline);
+        Ok(created.await.map_err(CallError::from)?)
     }
 
     pub(crate) async fn cancel_schedule(
@@ -100,13 +103,22 @@ impl Service {
     }
 
     /// Lists the schedules of the topics that `principal` may see, or, with their records, consume.
+    /// Selecting those of another `user` requires `admin` on the cluster, as listing users does.
     pub(crate) async fn list_schedules(
         &self,
         principal: &Principal,
         request: v1::ScheduleServiceListRequest,
+        user: Option<&str>,
         timeout: Option<Duration>,
     ) -> Result<v1::ScheduleServiceListResponse, CallError> {
         self.check_authenticated(principal)?;
+        if user == Some("") {
+            let (field, why) = ("user".to_owned(), "must not be empty".to_owned());
+            return Err(BrokerError::InvalidArgument { field, why }.into());
+        }
+        if user.is_some() && user != principal.user() {
+            self.authorize(principal, Right::Admin, Resource::Cluster)?;
+        }
         let include_records = request.include_records;
         if !request.topic.is_empty() {
             let right = if include_records { Right::Consume } else { Right::See };
@@ -119,7 +131,8 @@ impl Service {
                 && (!include_records || self.is_allowed(principal, Operation::READ, topic))
         };
         let deadline = self.schedules.deadline(timeout);
-        let page = self.schedules.list(request, is_visible, deadline).await?;
+        let page =
+            self.schedules.list(request, user.unwrap_or_default(), is_visible, deadline).await?;
         if include_records {
             self.charge_quota(principal, Limit::ConsumeBytes, page.encoded_len() as u64).await?;
         }

@@ -21,6 +21,9 @@ pub(crate) enum Schedule {
         /// Only IDs that begin with this text.
         #[arg(long, value_name = "TEXT")]
         prefix: Option<String>,
+        /// Only schedules that this user created or last replaced, even if it has been removed.
+        #[arg(long, value_name = "USER", value_parser = NonEmptyStringValueParser::new())]
+        created_by: Option<String>,
         /// Only schedules in this state.
         #[arg(long, value_parser = state_parser())]
         state: Option<ScheduleState>,
@@ -35,7 +38,14 @@ pub(crate) enum Schedule {
     /// Fails if the record is due within 500 ms or has been published.
     Cancel {
         /// Schedule ID, as printed by 'produce' and 'schedule list'.
-        id: String,
+        #[arg(required_unless_present = "created_by")]
+        id: Option<String>,
+        /// Instead, cancel every schedule that this user created or last replaced.
+        #[arg(long, value_name = "USER", conflicts_with = "id", value_parser = NonEmptyStringValueParser::new())]
+        created_by: Option<String>,
+        /// With --created-by: only this topic's schedules.
+        #[arg(long, conflicts_with = "id", value_parser = NonEmptyStringValueParser::new())]
+        topic: Option<String>,
         #[command(flatten)]
         out: OutputArgs,
     },

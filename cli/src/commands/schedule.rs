@@ -2,7 +2,8 @@
 
 use std::num::NonZeroUsize;
 
-use highwater_client::{Admin, ScheduleFilter};
+use futures::stream::{self, StreamExt};
+use highwater_client::{Admin, ScheduleFilter, ScheduleState, reason};
 
 use super::Session;
 use crate::args::Schedule;
@@ -13,19 +14,40 @@ use crate::views::ScheduleView;
 
 /// The largest page that brokers return.
 pub(super) const PAGE_SCHEDULES: u32 = 1_000;
+/// The number of cancellations in flight. Concurrent ones share their commits.
+const CONCURRENT_CANCELLATIONS: usize = 64;
 
 pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     match subcommand {
-        Schedule::List { topic, prefix, state, count, out } => {
+        Schedule::List { topic, prefix, created_by, state, count, out } => {
             let filter = ScheduleFilter::default().topic(topic.unwrap_or_default());
             let filter = filter.prefix(prefix.unwrap_or_default());
             let filter = state.into_iter().fold(filter, ScheduleFilter::state);
+            let filter = created_by.into_iter().fold(filter, ScheduleFilter::user);
             let count = count.map_or(usize::MAX, NonZeroUsize::get);
             let listed = list(session, &admin, filter, count).await?;
             output::show(session.format(out), &listed, |listed| list_table(listed))
         }
-        Schedule::Cancel { id, out } => {
+        Schedule::Cancel { id: None, created_by, topic, out } => {
+            let user = created_by.unwrap_or_default();
+            let scope = topic.as_ref().map(|it| format!(" for topic '{it}'")).unwrap_or_default();
+            output::confirm(
+                session.yes,
+                &format!("cancels every schedule of user '{user}'{scope}"),
+            )?;
+            let filter = ScheduleFilter::default().user(user).topic(topic.unwrap_or_default());
+            let mut cancelled = Vec::new();
+            let outcome = cancel_all(session, &admin, filter, &mut cancelled).await;
+            match session.format(out) {
+                Format::Table => {
+                    notice(&format!("cancelled {}", output::count(cancelled.len(), "schedule")))
+                }
+                format => output::show(format, &cancelled, |_| String::new())?,
+            }
+            outcome
+        }
+        Schedule::Cancel { id: Some(id), out, .. } => {
             let cancelled = admin.cancel_schedule(&id);
             let cancelled = session.with_timeout("cancelling the schedule", cancelled).await?;
             match session.format(out) {
@@ -53,6 +75,39 @@ async fn list(
     }
     listed.truncate(count);
     Ok(listed)
+}
+
+/// Cancels every match, and adds it to `cancelled`. Fails at the end if it was too late for some.
+async fn cancel_all(
+    session: &Session,
+    admin: &Admin,
+    filter: ScheduleFilter,
+    cancelled: &mut Vec<ScheduleView>,
+) -> Result<(), Failure> {
+    let (mut next, mut outcome) = (Some(filter.page_size(PAGE_SCHEDULES)), Ok(()));
+    let state = ScheduleState::Cancelled.as_str();
+    while let Some(filter) = next {
+        let page = session.with_timeout("listing schedules", admin.list_schedules(filter)).await?;
+        let requests = stream::iter(&page.schedules).map(|schedule| async move {
+            (schedule, session.with_timeout("cancelling a schedule", schedule.cancel()).await)
+        });
+        let mut results = requests.buffered(CONCURRENT_CANCELLATIONS);
+        while let Some((schedule, result)) = results.next().await {
+            match result {
+                Ok(()) => cancelled.push(ScheduleView { state, ..ScheduleView::from(schedule) }),
+                Err(failure) if failure.has_reason(reason::UNKNOWN_SCHEDULE) => {}
+                Err(failure) if failure.has_reason(reason::TOO_LATE) => {
+                    notice(&format!("too late: schedule '{}'", schedule.id()));
+                    outcome = Err(failure);
+                }
+                Err(failure) => {
+                    return Err(failure.and_hint("repeat the command to cancel the rest"));
+                }
+            }
+        }
+        next = page.next;
+    }
+    outcome
 }
 
 fn list_table(schedules: &[ScheduleView]) -> String {

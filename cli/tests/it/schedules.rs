@@ -4,7 +4,7 @@ use highwater_client::{Client, Record, ScheduleFilter};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::{stderr, stdout};
+use crate::{cli, stderr, stdout};
 
 fn start() -> Cluster {
     let cluster = Cluster::start_with(|config| config.schedules.partitions = 2);
@@ -106,4 +106,37 @@ fn a_backup_restores_pending_schedules() {
     original.run_ok(&["backup", "restore", path, "--as", "copy"]);
     assert_eq!(listed(&original, &["--topic", "copy"]), ["a~copy", "a~2~copy"]);
     assert_eq!(listed(&original, &["--topic", "orders"]), ["a", "a~2"]);
+}
+
+#[test]
+fn schedules_of_a_removed_user_are_found_and_cancelled() {
+    let cluster = start();
+    let path = |name: &str| cluster.dir.path().join(name).to_str().unwrap().to_owned();
+    let socket = format!("unix:{}", path("data/admin.sock"));
+    let as_admin = |arguments: &[&str]| {
+        let output = cli(cluster.dir.path(), &[&["--server", &socket, "-y"], arguments].concat());
+        assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
+        stdout(&output)
+    };
+    as_admin(&["user", "add", "ada", "--may", "admin cluster"]);
+    as_admin(&["auth", "on"]);
+    // The second user replaces the first one's schedule `a`.
+    for (user, lines) in [("old", "1\n2\n3\n"), ("shop", "4\n")] {
+        as_admin(&["user", "add", user, "--may", "publish topic orders"]);
+        std::fs::write(path(user), as_admin(&["user", "key", "add", user])).unwrap();
+        schedule(&cluster, &["--api-key-file", &path(user), "--delay", "1h", "--id", "a"], lines);
+    }
+    as_admin(&["user", "remove", "old"]);
+
+    let shop = &path("shop");
+    assert_eq!(listed(&cluster, &["--api-key-file", shop, "--created-by", "shop"]), ["a"]);
+    let denied = cluster.cli(&["schedule", "list", "--api-key-file", shop, "--created-by", "old"]);
+    assert_eq!(denied.status.code(), Some(4));
+    for (command, state) in [("list", "scheduled"), ("cancel", "cancelled")] {
+        let output = as_admin(&["schedule", command, "--created-by", "old", "-o", "json"]);
+        let found: Vec<Value> = serde_json::from_str(&output).unwrap();
+        let found: Vec<_> = found.iter().map(|it| json!([it["id"], it["state"]])).collect();
+        assert_eq!(found, [json!(["a~2", state]), json!(["a~3", state])]);
+    }
+    assert_eq!(listed(&cluster, &["--api-key-file", shop]), ["a"]);
 }

@@ -68,7 +68,7 @@ impl Machine {
     }
 
     fn create(&mut self, create: CreateSchedules) -> Result<Vec<v1::Schedule>, BrokerError> {
-        let CreateSchedules { request, topic_id, metadata_index } = create;
+        let CreateSchedules { request, topic_id, metadata_index, user } = create;
         let v1::ScheduleServiceCreateRequest { topic, schedules, request_id } =
             request.unwrap_or_default();
         // With older metadata, the topic would seem deleted.
@@ -120,6 +120,7 @@ impl Machine {
                 schedule: v1::Schedule { record, ..schedule.clone() },
                 topic_id: topic_id.clone(),
                 request_ids: remember(earlier_requests, request_id),
+                user: user.clone(),
             };
             let timer = self.put(entry.clone());
             if timer < self.routed_until {
@@ -214,6 +215,7 @@ impl Machine {
             let found = Found { timer, entry: self.store.read(timer)? };
             let mut schedule = self.describe(&found);
             let is_selected = (filter.topic.is_empty() || schedule.topic == filter.topic)
+                && (list.user.is_empty() || found.entry.user == list.user)
                 && schedule.id.starts_with(&filter.prefix)
                 && [ScheduleState::Unspecified, schedule.state()].contains(&filter.state());
             // A backup would save it for a later topic of the same name.

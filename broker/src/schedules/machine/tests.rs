@@ -100,7 +100,12 @@ impl Fixture {
     ) -> Result<Vec<v1::Schedule>, &'static str> {
         let (topic, topic_id) = (topic.to_owned(), topic.to_owned());
         let request = Some(v1::ScheduleServiceCreateRequest { topic, schedules, request_id });
-        self.call(Request::Create(CreateSchedules { request, topic_id, metadata_index: 1 }))
+        self.call(Request::Create(CreateSchedules {
+            request,
+            topic_id,
+            metadata_index: 1,
+            user: String::new(),
+        }))
     }
 
     fn create(&mut self, schedules: Vec<v1::NewSchedule>) -> Result<(), &'static str> {
@@ -120,7 +125,8 @@ impl Fixture {
 
     fn listed(&mut self) -> Vec<(String, ScheduleState)> {
         let request = Some(v1::ScheduleServiceListRequest { limit: 100, ..Default::default() });
-        let listed = self.call(Request::List(ListSchedules { request, from: None })).unwrap();
+        let listed =
+            self.call(Request::List(ListSchedules { request, ..Default::default() })).unwrap();
         listed.iter().map(|it| (it.id.clone(), it.state())).collect()
     }
 

@@ -90,7 +90,12 @@ impl Client {
             let request =
                 v1::ScheduleServiceCreateRequest { topic, schedules: vec![new], request_id };
             let topic_id = TOPIC.to_owned();
-            Request::Create(CreateSchedules { request: Some(request), topic_id, metadata_index: 1 })
+            Request::Create(CreateSchedules {
+                request: Some(request),
+                topic_id,
+                metadata_index: 1,
+                user: String::new(),
+            })
         };
         InFlight { id, own, request, expires_at }
     }

@@ -24,7 +24,7 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::{Web, positions};
 
-const LIST_PARAMETERS: [&str; 5] = ["topic", "prefix", "state", "from", "max"];
+const LIST_PARAMETERS: [&str; 6] = ["topic", "prefix", "user", "state", "from", "max"];
 
 /// The names of the states, of which the first three are listed.
 const STATES: [(ScheduleState, &str); 5] = [
@@ -180,7 +180,8 @@ pub(super) async fn list(
         page_token: text("from"),
         include_records: false,
     };
-    let page = web.service.list_schedules(&caller.principal, request, None).await?;
+    let user = parameters.text("user");
+    let page = web.service.list_schedules(&caller.principal, request, user, None).await?;
     let schedules = page.schedules.into_iter().map(ScheduleView::from).collect();
     let next = Some(page.next_page_token).filter(|token| !token.is_empty());
     Ok(Json(ScheduleListView { schedules, next }).into_response())

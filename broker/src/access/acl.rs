@@ -4,7 +4,9 @@
 //! matching allow rule the request is denied. One difference: a wildcard or prefix does not allow
 //! access to an internal topic, unless the principal has `ALL` on the cluster. That rule also covers
 //! the resource types that Kafka does not have, so that existing administrators need no new rule.
+//! A deny rule on a share group also covers the queues that the group owns.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -103,6 +105,23 @@ impl AclRules {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<&RightImage, Option<&RightImage>> {
+        if let Some(group) = resource.share_group()
+            && let Err(Some(rule)) = self.decide_by_own_rules(principal, host, operation, group)
+        {
+            return Err(Some(rule));
+        }
+        self.decide_by_own_rules(principal, host, operation, resource)
+    }
+
+    /// Like [`Self::decide`], without the deny rules on a queue's share group. The metadata state
+    /// machine uses this, so its result must be the same in every release (ADR 29).
+    pub(super) fn decide_by_own_rules(
+        &self,
+        principal: &str,
+        host: &str,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<&RightImage, Option<&RightImage>> {
         let rules = self.applying_to(principal, host);
         let (kind, name) = (resource.kind(), resource.name());
         let needs_exact_name =
@@ -119,6 +138,23 @@ impl AclRules {
             }
         }
         allow_rule.or_else(|| is_native_type(kind).then(|| all_on_cluster(rules))?).ok_or(None)
+    }
+
+    /// The principals that have rules.
+    pub(super) fn principals(&self) -> impl Iterator<Item = &str> {
+        self.by_principal.keys().map(|principal| &**principal)
+    }
+
+    /// Whether some address exists from which `principal` may do `operation`.
+    pub(super) fn allows_from_some_host(
+        &self,
+        principal: &str,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        let rules = self.for_principal(principal).iter().chain(self.for_principal(ALL_USERS));
+        let hosts: BTreeSet<&str> = rules.map(|rule| rule.host.as_str()).collect();
+        hosts.into_iter().any(|host| self.decide(principal, host, operation, resource).is_ok())
     }
 
     /// Whether some topic name exists on which `principal` may do `operation`. Kafka requires

@@ -2,6 +2,7 @@
 
 mod acl;
 pub(crate) mod attempts;
+pub(crate) mod dead_letters;
 pub(crate) mod password_cache;
 pub(crate) mod rights;
 pub(crate) mod secrets;
@@ -114,6 +115,11 @@ impl Principal {
     /// The name without the `User:` prefix.
     pub(crate) fn name(&self) -> &str {
         &self.qualified_name[USER_PREFIX.len()..]
+    }
+
+    /// The name, unless the caller has no credentials.
+    pub(crate) fn user(&self) -> Option<&str> {
+        (self.auth_method != AuthMethod::Anonymous).then(|| self.name())
     }
 
     /// The name with the `User:` prefix, as in ACL rules.

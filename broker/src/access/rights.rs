@@ -144,6 +144,12 @@ impl Resource<'_> {
 }
 
 impl<'a> Resource<'a> {
+    /// Returns the share group that owns this resource, if it is a queue named `GROUP:TOPIC`.
+    pub(crate) fn share_group(self) -> Option<Self> {
+        let Self::Queue(name) = self else { return None };
+        name.rsplit_once(':').map(|(group, _)| Self::Group(group))
+    }
+
     /// Returns the resource with Kafka's code `kind`, or `None` if no request checks that type.
     pub(crate) fn of_kind(kind: u32, name: &'a str) -> Option<Self> {
         match kind {

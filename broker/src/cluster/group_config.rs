@@ -8,11 +8,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::SetGroupConfig;
+use highwater_proto::internal::{DeadLetterUsers, SetGroupConfig};
 use highwater_proto::typed::excerpt;
 
 use super::names::check_topic_name;
 use super::topic_config::{Setting, ValueKind};
+use crate::access::dead_letters::update_users;
 use crate::error::{Argument, BrokerError};
 use crate::internal_topics::is_internal;
 
@@ -181,7 +182,11 @@ fn invalid(key: &str, why: String) -> BrokerError {
 
 /// The keys that are set for one group, with valid values. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct GroupConfig(pub(super) Arc<BTreeMap<String, String>>);
+pub(crate) struct GroupConfig {
+    pub(super) values: Arc<BTreeMap<String, String>>,
+    /// What the group's new queues inherit with its dead-letter topic.
+    pub(super) dead_letter_users: Arc<DeadLetterUsers>,
+}
 
 impl GroupConfig {
     pub(crate) fn key_names() -> impl Iterator<Item = &'static str> {
@@ -190,7 +195,7 @@ impl GroupConfig {
 
     /// Validates a change, and returns its result.
     pub(crate) fn changed(&self, change: &SetGroupConfig) -> Result<Self, BrokerError> {
-        let mut values = BTreeMap::clone(&self.0);
+        let mut values = BTreeMap::clone(&self.values);
         for name in &change.unset {
             values.remove(Key::find(name)?.name);
         }
@@ -198,7 +203,9 @@ impl GroupConfig {
             Key::find(name)?.check(value.trim())?;
             values.insert(name.clone(), value.trim().to_owned());
         }
-        let changed = Self(Arc::new(values));
+        let mut users = DeadLetterUsers::clone(&self.dead_letter_users);
+        update_users(&mut users, change.dead_letter_users.as_ref());
+        let changed = Self { values: Arc::new(values), dead_letter_users: Arc::new(users) };
         if changed.heartbeat_interval() >= changed.session_timeout() {
             let why = format!("must be greater than {HEARTBEAT_INTERVAL}");
             return Err(invalid(SESSION_TIMEOUT, why));
@@ -208,12 +215,12 @@ impl GroupConfig {
 
     /// Returns the keys that are set.
     pub(crate) fn overrides(&self) -> BTreeMap<String, String> {
-        BTreeMap::clone(&self.0)
+        BTreeMap::clone(&self.values)
     }
 
     fn value(&self, name: &str) -> &str {
         let default = || KEYS.iter().find(|key| key.name == name).map(|key| key.default);
-        self.0.get(name).map(String::as_str).or_else(default).unwrap_or_default()
+        self.values.get(name).map(String::as_str).or_else(default).unwrap_or_default()
     }
 
     fn millis(&self, name: &str) -> Duration {
@@ -232,6 +239,10 @@ impl GroupConfig {
         self.millis(LOCK_DURATION)
     }
 
+    pub(crate) fn dead_letter_topic(&self) -> Option<&str> {
+        Some(self.value(DEAD_LETTER_TOPIC)).filter(|topic| !topic.is_empty())
+    }
+
     pub(crate) fn offset_reset(&self) -> OffsetReset {
         OffsetReset::parse(self.value(OFFSET_RESET)).unwrap_or(OffsetReset::Latest)
     }
@@ -245,7 +256,7 @@ impl GroupConfig {
     }
 
     /// Returns the queue settings that follow from these keys.
-    pub(super) fn queue_settings_for(
+    pub(crate) fn queue_settings_for(
         &self,
         keys: impl Iterator<Item = impl AsRef<str>>,
     ) -> BTreeMap<String, String> {
@@ -276,7 +287,7 @@ impl GroupConfig {
             name: key.name.to_owned(),
             value: self.value(key.name).to_owned(),
             default: None,
-            is_set: self.0.contains_key(key.name),
+            is_set: self.values.contains_key(key.name),
             kind: match key.kind {
                 Kind::Number(_) => ValueKind::Int,
                 Kind::OffsetReset | Kind::Isolation | Kind::Topic => ValueKind::Text,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{DeleteQueue, SetGroupConfig, UpdateQueue};
+use highwater_proto::internal::{DeadLetterUsers, DeleteQueue, SetGroupConfig, UpdateQueue};
 
 use super::commands::command;
 use super::node::Node;
@@ -21,8 +21,10 @@ impl Node {
         queue: &QueueView,
         set: BTreeMap<String, String>,
         unset: Vec<String>,
+        dead_letter_users: Option<DeadLetterUsers>,
     ) -> Result<(), BrokerError> {
-        let update = UpdateQueue { name: queue.name.clone(), id: queue.id, set, unset };
+        let update =
+            UpdateQueue { name: queue.name.clone(), id: queue.id, set, unset, dead_letter_users };
         self.propose_metadata(command(Command::UpdateQueue(update))).await.map(drop)
     }
 

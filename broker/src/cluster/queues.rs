@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::QueueImage;
+use highwater_proto::internal::{DeadLetterUsers, QueueImage};
 use highwater_proto::typed::excerpt;
 use highwater_proto::v1::{self, position::At};
 
 use super::names::{ILLEGAL_CHARACTER_MESSAGE, is_legal};
 use super::queue_settings::QueueSettings;
+use crate::access::dead_letters::DeadLetterFlow;
 use crate::error::{BrokerError, CapacityLimit};
 use crate::shared_map::SharedMap;
 
@@ -46,6 +47,7 @@ pub(crate) struct QueueView {
     /// The settings that were set explicitly, in canonical form.
     pub(crate) overrides: BTreeMap<String, String>,
     pub(crate) settings: QueueSettings,
+    pub(crate) dead_letter_users: DeadLetterUsers,
     start: Option<v1::Position>,
     start_offsets: BTreeMap<u32, i64>,
     /// The topic's partition count when the queue was created.
@@ -70,6 +72,7 @@ impl QueueView {
             topic_id: image.topic_id,
             overrides,
             settings,
+            dead_letter_users: image.dead_letter_users.unwrap_or_default(),
             start: image.start,
             start_offsets: image.start_offsets,
             initial_partitions: image.initial_partitions,
@@ -86,6 +89,7 @@ impl QueueView {
             start: self.start,
             start_offsets: self.start_offsets.clone(),
             initial_partitions: self.initial_partitions,
+            dead_letter_users: users_to_image(&self.dead_letter_users),
         }
     }
 
@@ -120,10 +124,24 @@ impl QueueView {
         }
     }
 
+    pub(crate) fn dead_letter_flow(&self) -> DeadLetterFlow<'_> {
+        DeadLetterFlow {
+            queue: &self.name,
+            source: &self.topic,
+            target: &self.settings.dead_letter_topic,
+            users: &self.dead_letter_users,
+        }
+    }
+
     /// The share group that owns this queue, if its name has the form `GROUP:TOPIC`.
     pub(crate) fn share_group(&self) -> Option<&str> {
         share_group_of(&self.name, &self.topic)
     }
+}
+
+/// Omits unknown users, so that nothing is stored below their feature level.
+pub(super) fn users_to_image(users: &DeadLetterUsers) -> Option<DeadLetterUsers> {
+    (*users != DeadLetterUsers::default()).then(|| users.clone())
 }
 
 fn share_group_of<'a>(name: &'a str, topic: &str) -> Option<&'a str> {
@@ -167,6 +185,11 @@ impl QueueCatalog {
     /// The queues of the topic with this ID, oldest first.
     pub(crate) fn of_topic(&self, topic_id: &str) -> &[Arc<QueueView>] {
         self.by_topic.get(topic_id).map_or(&[], |queues| queues)
+    }
+
+    /// The queues that a share group owns, by name.
+    pub(crate) fn of_share_group(&self, group: &str) -> impl Iterator<Item = &Arc<QueueView>> {
+        self.values().filter(move |queue| queue.share_group() == Some(group))
     }
 
     /// The IDs of the topics that have queues, including deleted topics.

@@ -164,7 +164,7 @@ pub(super) fn perform<'a>(
     }
 }
 
-/// Checks messages against the dead-letter topic's rules, which the relay does not apply.
+/// Checks permissions and the dead-letter topic's rules, which the relay does not apply.
 async fn prepare(
     leader: &Leader,
     queue: &Definition,
@@ -173,7 +173,26 @@ async fn prepare(
     candidates: Vec<u64>,
 ) -> Result<RelayResult, BrokerError> {
     let (node, name) = (&leader.deps().node, &queue.settings.dead_letter_topic);
+    if node.may_enforce_access() {
+        node.confirm_metadata().await?;
+    }
     let view = node.shared_member_view()?;
+    let latest = view.queues.get(&queue.name).filter(|it| it.topic_id == leader.topic_id);
+    let Some(latest) = latest.filter(|it| it.settings.dead_letter_topic == *name) else {
+        // The driver has not applied a change to the queue yet.
+        return Ok(RelayResult::Failed);
+    };
+    if let Err(denied) = latest.dead_letter_flow().authorize(&view.access) {
+        let (why, count) = (denied.to_string(), candidates.len());
+        tracing::warn!(
+            queue = queue.name,
+            why,
+            count,
+            "failed messages are stuck, not dead-lettered"
+        );
+        leader.deps().metrics.denied(denied.right.name());
+        return Ok(RelayResult::Denied { offsets: candidates, why });
+    }
     let current = route.map(|(target, _)| target);
     let found = view.topics.get(name.as_str());
     let target = found.and_then(|topic| target_in(topic, leader.partition, current));

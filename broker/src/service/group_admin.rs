@@ -130,13 +130,13 @@ impl Service {
     }
 
     /// Deletes an empty group with its offsets in all topics, or a share group with its own queues.
-    /// As in Kafka, DELETE on the group suffices.
+    /// As in Kafka, DELETE on the group suffices, unless a deny rule protects one of those.
     pub(crate) async fn delete_group(
         &self,
         principal: &Principal,
         group: &str,
     ) -> Result<(), BrokerError> {
-        self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
+        self.authorize_group_deletion(principal, group).await?;
         self.delete_group_here(group).await
     }
 

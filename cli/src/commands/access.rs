@@ -108,7 +108,12 @@ pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), 
                 session.yes,
                 &format!("removes user '{name}' with its API keys and permissions"),
             )?;
-            session.with_timeout("removing a user", admin.remove_user(&name)).await
+            session.with_timeout("removing a user", admin.remove_user(&name)).await?;
+            output::notice(
+                "its schedules stay pending ('schedule cancel --created-by' cancels them), and queues \
+                 whose dead-letter topic it chose keep failed messages until that is set again",
+            );
+            Ok(())
         }
         User::May { name, right } => {
             session

@@ -99,8 +99,12 @@ fn functions(file: &File) -> Vec<Function> {
             in_service = line.ends_with(" Service {");
         }
         let Some((modifiers, rest)) = line.split_once("fn ") else { continue };
-        let is_modifier =
-            |word: &str| word.starts_with("pub") || ["async", "const"].contains(&word);
+        let is_modifier = |word: &str| {
+            // The second word of `pub(in crate::service)` is a path.
+            word.starts_with("pub")
+                || word.starts_with("crate::")
+                || ["async", "const"].contains(&word)
+        };
         if !modifiers.split_whitespace().all(is_modifier) || line.ends_with(';') {
             continue;
         }

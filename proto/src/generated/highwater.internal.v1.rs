@@ -789,6 +789,33 @@ pub struct QueueImage {
     /// The topic's partition count at its creation; 0 in the command. Later partitions start at 0.
     #[prost(uint32, tag = "8")]
     pub initial_partitions: u32,
+    /// Absent below feature level 7.
+    #[prost(message, optional, tag = "9")]
+    pub dead_letter_users: ::core::option::Option<DeadLetterUsers>,
+}
+/// The users on whose behalf a queue copies messages to its dead-letter topic (ADR 63). In a change,
+/// a value with an owner replaces both users, and one without replaces only the editor.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterUsers {
+    /// The user who chose the dead-letter topic.
+    #[prost(message, optional, tag = "1")]
+    pub owner: ::core::option::Option<StoredPrincipal>,
+    /// The last reader of that topic who has since changed a setting that makes messages fail.
+    #[prost(message, optional, tag = "2")]
+    pub editor: ::core::option::Option<StoredPrincipal>,
+}
+/// A caller whose permissions are checked again after its request has ended.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredPrincipal {
+    /// The user's name. Empty for a caller without credentials.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// The address that it called from.
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+    /// Whether it used the admin socket, which has every permission.
+    #[prost(bool, tag = "3")]
+    pub is_admin_socket: bool,
 }
 /// Changes a queue's settings.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -808,6 +835,9 @@ pub struct UpdateQueue {
     /// Settings to reset to their defaults.
     #[prost(string, repeated, tag = "4")]
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent if they do not change, and below feature level 7.
+    #[prost(message, optional, tag = "5")]
+    pub dead_letter_users: ::core::option::Option<DeadLetterUsers>,
 }
 /// Deletes a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1125,6 +1155,9 @@ pub struct ScheduleRecord {
     /// When it failed, was published or was cancelled, in milliseconds since the Unix epoch.
     #[prost(int64, tag = "5")]
     pub ended_at_ms: i64,
+    /// The user who created or last replaced it; empty if that is unknown.
+    #[prost(string, tag = "6")]
+    pub user: ::prost::alloc::string::String,
 }
 /// The relay's producer. Its key is the byte 2.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1204,6 +1237,9 @@ pub struct CreateSchedules {
     /// A metadata index at which the topic existed.
     #[prost(uint64, tag = "3")]
     pub metadata_index: u64,
+    /// The caller's name; empty if it has no credentials.
+    #[prost(string, tag = "4")]
+    pub user: ::prost::alloc::string::String,
 }
 /// Requests one partition's share of a page.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1214,6 +1250,9 @@ pub struct ListSchedules {
     /// The position at which to start, inclusive.
     #[prost(message, optional, tag = "2")]
     pub from: ::core::option::Option<ScheduleTimer>,
+    /// Only this user's schedules; empty means all. Requires feature level 7.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
 }
 /// The result of any request.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1281,12 +1320,15 @@ pub struct StoredSchemaVersion {
 /// The value of the key `highest-id`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredHighestSchemaId {
-    /// The highest ID that was ever assigned or imported.
+    /// The highest ID that was ever assigned, imported or reserved.
     #[prost(int32, tag = "1")]
     pub id: i32,
     /// The leader epoch of the partition's last recovery before that; 0 if it had none.
     #[prost(uint64, tag = "2")]
     pub recovery_epoch: u64,
+    /// The last ID that was assigned after `id` had reached its maximum; 0 if there is none.
+    #[prost(int32, tag = "3")]
+    pub overflow_id: i32,
 }
 /// A registration whose schema the sending node has parsed and checked.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1315,7 +1357,7 @@ pub struct CheckedRegistration {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallSchemaRegistryRequest {
     /// The operation.
-    #[prost(oneof = "call_schema_registry_request::Request", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "call_schema_registry_request::Request", tags = "1, 2, 3, 4, 5")]
     pub request: ::core::option::Option<call_schema_registry_request::Request>,
 }
 /// Nested message and enum types in `CallSchemaRegistryRequest`.
@@ -1335,6 +1377,9 @@ pub mod call_schema_registry_request {
         /// Returns the committed records from an offset.
         #[prost(message, tag = "4")]
         Follow(super::FollowSchemas),
+        /// Marks IDs as used.
+        #[prost(message, tag = "5")]
+        Reserve(super::super::super::v1::UsedSchemaIds),
     }
 }
 /// Requests the records of `__schemas` that a node has not applied yet.
@@ -2348,6 +2393,9 @@ pub struct SetGroupConfig {
     /// Keys to reset to their defaults.
     #[prost(string, repeated, tag = "3")]
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent if they do not change, and below feature level 7.
+    #[prost(message, optional, tag = "4")]
+    pub dead_letter_users: ::core::option::Option<DeadLetterUsers>,
 }
 /// The nodes that host one partition's replicas.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

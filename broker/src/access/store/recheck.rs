@@ -64,8 +64,8 @@ impl Access {
             return Err(Revoked::Credential);
         }
         let resource = Resource::of_kind(*kind, name).unwrap_or(Resource::Cluster);
-        let decision =
-            self.acls.decide(&format!("User:{user}"), host, Operation(*operation), resource);
+        let (principal, operation) = (format!("User:{user}"), Operation(*operation));
+        let decision = self.acls.decide_by_own_rules(&principal, host, operation, resource);
         decision.map(drop).map_err(|_| Revoked::Permission)
     }
 }

@@ -6,8 +6,9 @@ use highwater_proto::internal::{MetadataOutcome, SetGroupConfig};
 
 use super::Metadata;
 use super::queues::outcome;
+use crate::access::dead_letters::update_users;
 use crate::cluster::group_config::GroupConfig;
-use crate::cluster::queues::QueueView;
+use crate::cluster::queues::{QueueView, users_to_image};
 use crate::error::{Argument, BrokerError};
 use crate::shared_map::SharedMap;
 
@@ -24,7 +25,7 @@ impl Metadata {
         let group = change.group.as_str();
         let current = self.group_configs.get(group);
         let changed = current.cloned().unwrap_or_default().changed(change)?;
-        let is_new = current.is_none() && !changed.0.is_empty();
+        let is_new = current.is_none() && !changed.values.is_empty();
         if is_new && self.group_configs.len() >= GROUP_CONFIGS_MAX {
             let why = format!(
                 "at most {GROUP_CONFIGS_MAX} groups can be configured; delete the keys of unused ones"
@@ -32,15 +33,15 @@ impl Metadata {
             return Err(invalid_config(why));
         }
         let settings = changed.queue_settings_for(change.set.keys().chain(&change.unset));
-        let own = self.queues.values().filter(|queue| queue.share_group() == Some(group));
-        let updated = own.map(|queue| {
+        let updated = self.queues.of_share_group(group).map(|queue| {
             let rejected = |error| invalid_config(format!("queue '{}': {error}", queue.name));
             queue.updated(&settings, &[]).map_err(rejected)
         });
-        for queue in updated.collect::<Result<Vec<_>, _>>()? {
+        for mut queue in updated.collect::<Result<Vec<_>, _>>()? {
+            update_users(&mut queue.dead_letter_users, change.dead_letter_users.as_ref());
             self.queues.insert(queue);
         }
-        match changed.0.is_empty() {
+        match changed.values.is_empty() {
             true => drop(self.group_configs.remove(group)),
             false => self.group_configs.insert(group.to_owned(), changed),
         }
@@ -49,10 +50,15 @@ impl Metadata {
 
     /// Applies the keys that are set for a share group to its new queue.
     pub(super) fn with_group_config(&self, queue: QueueView) -> Result<QueueView, BrokerError> {
-        match queue.share_group().and_then(|group| self.group_configs.get(group)) {
-            Some(config) => queue.updated(&config.queue_settings_for(config.0.keys()), &[]),
-            None => Ok(queue),
+        let Some(config) = queue.share_group().and_then(|group| self.group_configs.get(group))
+        else {
+            return Ok(queue);
+        };
+        let mut queue = queue.updated(&config.queue_settings_for(config.values.keys()), &[])?;
+        if config.dead_letter_topic().is_some() {
+            queue.dead_letter_users.clone_from(&config.dead_letter_users);
         }
+        Ok(queue)
     }
 }
 
@@ -63,20 +69,25 @@ fn invalid_config(why: String) -> BrokerError {
 pub(super) fn to_image(configs: &SharedMap<String, GroupConfig>) -> Vec<SetGroupConfig> {
     let image = |(group, config): &(String, GroupConfig)| SetGroupConfig {
         group: group.clone(),
-        set: (*config.0).clone(),
+        set: (*config.values).clone(),
         unset: Vec::new(),
+        dead_letter_users: users_to_image(&config.dead_letter_users),
     };
     configs.iter().map(image).collect()
 }
 
 pub(super) fn from_image(image: Vec<SetGroupConfig>) -> SharedMap<String, GroupConfig> {
-    image.into_iter().map(|it| (it.group, GroupConfig(Arc::new(it.set)))).collect()
+    let config = |stored: SetGroupConfig| {
+        let dead_letter_users = Arc::new(stored.dead_letter_users.unwrap_or_default());
+        (stored.group, GroupConfig { values: Arc::new(stored.set), dead_letter_users })
+    };
+    image.into_iter().map(config).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::QueueImage;
     use highwater_proto::internal::metadata_command::Command;
+    use highwater_proto::internal::{DeadLetterUsers, QueueImage, StoredPrincipal};
 
     use super::super::MetadataMachine;
     use super::super::tests::{apply, create, machine};
@@ -88,7 +99,7 @@ mod tests {
 
     fn set(group: &str, key: &str, value: &str) -> Command {
         let set = [(key.into(), value.into())].into();
-        Command::SetGroupConfig(SetGroupConfig { group: group.into(), set, unset: Vec::new() })
+        Command::SetGroupConfig(SetGroupConfig { group: group.into(), set, ..Default::default() })
     }
 
     fn unset(group: &str) -> Command {
@@ -128,6 +139,30 @@ mod tests {
         assert_eq!(apply(&mut machine, 13, set("h", DEAD_LETTER_TOPIC, "t")).field, "config");
         machine.restore(13, &machine.image()).unwrap();
         assert_eq!(machine.state.group_configs.get("h").cloned(), before);
+    }
+
+    #[test]
+    fn owner_of_the_dead_letters_reaches_every_queue_through_a_snapshot() {
+        let owner = Some(StoredPrincipal { user: "ada".into(), ..Default::default() });
+        let users = DeadLetterUsers { owner, editor: None };
+        let choose = |group: &str| {
+            Command::SetGroupConfig(SetGroupConfig {
+                group: group.into(),
+                set: [(DEAD_LETTER_TOPIC.into(), "failed".into())].into(),
+                unset: Vec::new(),
+                dead_letter_users: Some(users.clone()),
+            })
+        };
+        let mut machine = machine();
+        let commands =
+            [create("t", "t-id", &[1]), queue("g:t"), choose("g"), choose("h"), queue("h:t")];
+        for (index, command) in (6..).zip(commands) {
+            assert_eq!(apply(&mut machine, index, command).reason, "");
+            machine.restore(index, &machine.image()).unwrap();
+        }
+        for name in ["g:t", "h:t"] {
+            assert_eq!(machine.state.queues.get(name).unwrap().dead_letter_users, users, "{name}");
+        }
     }
 
     #[test]

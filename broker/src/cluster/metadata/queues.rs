@@ -3,6 +3,7 @@
 use highwater_proto::internal::{DeleteQueue, MetadataOutcome, QueueImage, UpdateQueue};
 
 use super::{Metadata, checks, rejected, unknown_topic};
+use crate::access::dead_letters::update_users;
 use crate::cluster::queues::{QueueId, QueueView};
 use crate::error::{BrokerError, CapacityLimit, QueueErrorKind};
 
@@ -32,7 +33,10 @@ impl Metadata {
     pub(super) fn update_queue(&mut self, update: &UpdateQueue) -> MetadataOutcome {
         let queue = self.queue(&update.name, update.id);
         let updated = queue.and_then(|queue| queue.updated(&update.set, &update.unset));
-        outcome(updated.map(|queue| self.queues.insert(queue)))
+        outcome(updated.map(|mut queue| {
+            update_users(&mut queue.dead_letter_users, update.dead_letter_users.as_ref());
+            self.queues.insert(queue);
+        }))
     }
 
     pub(super) fn delete_queue(&mut self, delete: &DeleteQueue) -> MetadataOutcome {
@@ -86,7 +90,7 @@ mod tests {
 
     fn update(id: QueueId, key: &str, value: &str) -> Command {
         let set = [(key.into(), value.into())].into();
-        Command::UpdateQueue(UpdateQueue { name: "q".into(), id, set, unset: Vec::new() })
+        Command::UpdateQueue(UpdateQueue { name: "q".into(), id, set, ..Default::default() })
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use highwater_proto::internal::{DeadLetterRoute, FailedMessage, FailedMessageState};
 
 use super::queue::Queue;
+use super::settle::REASON_BYTES_MAX;
 use crate::cluster::GroupId;
 use crate::relay::{self, Progress, Relay, Route};
 use crate::replica::queue_limits::LETTERS_PER_INTENT_MAX;
@@ -62,6 +63,11 @@ pub(in crate::queues) enum RelayResult {
     Prepared {
         intent: Option<Intent>,
         rejected: Vec<(u64, String)>,
+    },
+    /// A permission is missing to copy these messages.
+    Denied {
+        offsets: Vec<u64>,
+        why: String,
     },
     Sent(relay::Outcome),
     TargetDeleted,
@@ -140,6 +146,10 @@ impl Queue {
                     self.begin_intent(intent);
                 }
             }
+            // Even a share group keeps them: revoking a permission must not lose messages.
+            RelayResult::Denied { offsets, why } => {
+                offsets.into_iter().for_each(|offset| self.leave_stuck(offset, &why));
+            }
             RelayResult::Sent(outcome) => self.finish_attempt(outcome),
             RelayResult::TargetDeleted => {
                 self.dead_letters.relay = Relay::default();
@@ -195,12 +205,20 @@ impl Queue {
     /// Handles a message that no dead-letter topic accepts.
     fn give_up(&mut self, offset: u64, why: &str) {
         let is_waiting = self.dead_letters.waiting.contains(&offset);
-        let Some(failed) = self.failure(offset).filter(|_| is_waiting) else { return };
-        if self.definition.share_group.is_some() {
-            return self.discard(offset);
+        match is_waiting && self.definition.share_group.is_some() {
+            true => self.discard(offset),
+            false => self.leave_stuck(offset, why),
         }
+    }
+
+    fn leave_stuck(&mut self, offset: u64, why: &str) {
+        let is_waiting = self.dead_letters.waiting.contains(&offset);
+        let Some(failed) = self.failure(offset).filter(|_| is_waiting) else { return };
         let stuck = FailedMessage { state: FailedMessageState::Stuck.into(), ..failed.clone() };
-        let reason = format!("{} (not dead-lettered: {why})", self.reason(offset));
+        let (earlier, note) = (self.reason(offset), format!(" (not dead-lettered: {why})"));
+        // A worker's long reason must not displace the note.
+        let room = REASON_BYTES_MAX.saturating_sub(note.len());
+        let reason = [&earlier[..earlier.floor_char_boundary(room)], &note].concat();
         self.store_failure(stuck, reason.trim_start());
     }
 }

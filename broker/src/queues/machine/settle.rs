@@ -14,7 +14,7 @@ use super::{GRACE_PERIOD, LOCK_RELIANCE};
 use crate::cluster::{OnFailure, QUEUE_DELAYS};
 
 /// Longer reasons are shortened.
-const REASON_BYTES_MAX: usize = 1_024;
+pub(super) const REASON_BYTES_MAX: usize = 1_024;
 /// A stored reason takes at most this fraction of the space that is left for reasons.
 const REASON_ROOM_DIVISOR: usize = 128;
 

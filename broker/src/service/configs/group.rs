@@ -4,11 +4,13 @@ use highwater_proto::internal::SetGroupConfig;
 use highwater_proto::v1;
 
 use super::{ConfigChange, Setting};
+use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::GroupConfig;
 use crate::cluster::group_config::DEAD_LETTER_TOPIC;
 use crate::error::BrokerError;
 use crate::groups::check_group_name;
+use crate::service::queues::DeadLetterRole;
 use crate::service::{CallError, Service};
 
 /// The most configurations in one response.
@@ -55,8 +57,7 @@ impl Service {
         Ok(self.node.shared_member_view()?.group_config(group).settings())
     }
 
-    /// Returns the changed configuration. Requires ALTER_CONFIGS or `admin` on the group. Naming a
-    /// dead-letter topic also requires `publish` on that topic, because the broker then writes to it.
+    /// Returns the changed configuration. Requires ALTER_CONFIGS or `admin` on the group.
     pub(super) async fn alter_group_config(
         &self,
         principal: &Principal,
@@ -80,19 +81,62 @@ impl Service {
         if is_replacement {
             unset = GroupConfig::key_names().map(str::to_owned).collect();
         }
-        let change = SetGroupConfig { group: group.to_owned(), set, unset };
+        let mut change =
+            SetGroupConfig { group: group.to_owned(), set, unset, dead_letter_users: None };
         // The change may depend on one that was just made through another node.
         node.confirm_metadata().await?;
-        let changed = node.shared_view().group_config(group).changed(&change)?;
-        let dead_letter_topic = change.set.get(DEAD_LETTER_TOPIC).map(|topic| topic.trim());
-        if let Some(topic) = dead_letter_topic.filter(|topic| !topic.is_empty()) {
-            self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
-        }
+        let current = node.shared_view().group_config(group);
+        let changed = current.changed(&change)?;
+        let role = self.authorize_group_queues(principal, &change, &current, &changed)?;
+        change.dead_letter_users = role.and_then(|role| self.dead_letter_users(principal, role));
         if !validate_only {
             let description = format!("set {:?}, unset {:?}", change.set, change.unset);
             node.set_group_config(change).await?;
             self.audit_change(principal, format!("configuration of group '{group}'"), description);
         }
         Ok(changed)
+    }
+
+    /// Authorizes what a change does to the group's queues and their dead letters. A topic that the
+    /// group reads only later is checked when one of its messages fails.
+    fn authorize_group_queues(
+        &self,
+        principal: &Principal,
+        change: &SetGroupConfig,
+        current: &GroupConfig,
+        changed: &GroupConfig,
+    ) -> Result<Option<DeadLetterRole>, BrokerError> {
+        let keys = || change.set.keys().chain(&change.unset);
+        let settings = changed.queue_settings_for(keys());
+        if settings.is_empty() {
+            return Ok(None);
+        }
+        let (target, before) = (changed.dead_letter_topic(), current.queue_settings_for(keys()));
+        let mut role = match target.filter(|_| change.set.contains_key(DEAD_LETTER_TOPIC)) {
+            Some(topic) => {
+                self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
+                Some(DeadLetterRole::Owner)
+            }
+            None => self
+                .edits_dead_letters(principal, target, &before, &settings)
+                .then_some(DeadLetterRole::Editor),
+        };
+        for queue in self.node.shared_view().queues.of_share_group(&change.group) {
+            let hide = |error| self.hide_topic(principal, &queue.topic, error);
+            self.check_queue_not_denied(principal, Operation::ALTER, &queue.name).map_err(hide)?;
+            // `queue alter` may have given the queue other settings than the group's. If those
+            // conflict with the change, the metadata group rejects it.
+            let updated = queue.updated(&settings, &[]).map(|it| it.settings);
+            let edits = updated.is_ok_and(|new| {
+                let (old, target) = (queue.settings.to_map(), new.dead_letter_target());
+                self.edits_dead_letters(principal, target, &old, &new.to_map())
+            });
+            if edits || role == Some(DeadLetterRole::Owner) {
+                self.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))
+                    .map_err(hide)?;
+                role = role.or(Some(DeadLetterRole::Editor));
+            }
+        }
+        Ok(role)
     }
 }

@@ -8,7 +8,7 @@ use highwater_proto::internal::call_queue_request::Request;
 use highwater_proto::internal::{AwaitStarted, QueueImage};
 use highwater_proto::v1::{self, position::At};
 
-use super::{parse_offset, select_partitions};
+use super::{DeadLetterRole, parse_offset, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
@@ -35,8 +35,10 @@ impl Service {
         let resource = Resource::Queue(&request.name);
         let node = self.authorize_admin(principal, Operation::CREATE, resource).await?;
         self.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
-        let creation = self.validate_new_queue(&request).await?;
-        if let Creation::New(queue) = &creation {
+        let mut creation = self.validate_new_queue(&request).await?;
+        if let Creation::New(queue) = &mut creation {
+            let users = self.dead_letter_users(principal, DeadLetterRole::Owner);
+            Arc::make_mut(queue).dead_letter_users = users.unwrap_or_default();
             self.authorize_retention(principal, queue)?;
             self.prepare_dead_letter_topic(principal, queue, request.validate_only).await?;
         }
@@ -155,16 +157,26 @@ impl Service {
         if after.settings.retention != before.settings.retention {
             self.authorize_retention(principal, &after)?;
         }
-        // Setting either key again also recreates a dead-letter topic that was deleted.
-        if after.settings.dead_letter_target() != before.settings.dead_letter_target()
+        let (old, new) = (&before.settings, &after.settings);
+        let target = new.dead_letter_target();
+        // Setting either key again changes the owner, and recreates a deleted dead-letter topic.
+        let role = if target != old.dead_letter_target()
+            || new.dead_letter_topic != old.dead_letter_topic
             || ["on_failure", "dead_letter_topic"].iter().any(|key| set.contains_key(*key))
         {
             self.prepare_dead_letter_topic(principal, &after, validate_only).await?;
-        }
+            Some(DeadLetterRole::Owner)
+        } else if self.edits_dead_letters(principal, target, &old.to_map(), &new.to_map()) {
+            self.authorize(principal, Right::Consume, Resource::Topic(&after.topic))?;
+            Some(DeadLetterRole::Editor)
+        } else {
+            None
+        };
         if validate_only {
             return Ok(v1::QueueServiceUpdateResponse { queue: Some(self.queue_message(&after)) });
         }
-        node.update_queue(&before, set, unset).await?;
+        let users = role.and_then(|role| self.dead_letter_users(principal, role));
+        node.update_queue(&before, set, unset, users).await?;
         let change = describe_change(&before.settings, &after.settings);
         if !change.is_empty() {
             self.audit_queue(principal, Operation::ALTER, &name, change);

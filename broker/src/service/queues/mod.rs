@@ -1,6 +1,7 @@
 //! Work queues for native and HTTP clients: permissions, validation, and routing to the leaders of
 //! a queue's partitions, where [`crate::queues`] holds the messages' state.
 
+mod dead_letter_users;
 mod definitions;
 mod delivery;
 mod describe;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 use highwater_proto::v1;
 
+pub(super) use self::dead_letter_users::DeadLetterRole;
 pub(crate) use self::describe::summarize;
 pub(crate) use self::settle::{SettleFailure, check_settle_delay};
 pub(crate) use self::work::{WorkEvent, WorkSession};

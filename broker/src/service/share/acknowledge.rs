@@ -12,6 +12,7 @@ use super::fetch::ShareOutcome;
 use super::queues::find_queue;
 use super::sessions::{FirstDelivery, Holder};
 use super::{SharePartition, SharePartitionError, ShareSessionError};
+use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::TopicView;
 use crate::error::BrokerError;
@@ -84,7 +85,8 @@ impl Service {
         let ShareRequest { group, member_id, session_epoch, acknowledgements } = request;
         let key = (group.clone(), member_id);
         let session = self.share_sessions.advance(&key, session_epoch, &[], &[])?;
-        let topics = self.share_topics(principal, acknowledgements.iter().map(|(it, _)| it));
+        let topics =
+            self.share_topics(principal, &group, acknowledgements.iter().map(|(it, _)| it));
         let settled = self.settle_shared(&group, &session.holder, &topics, acknowledgements).await;
         Ok(self.share_outcome(&group, &topics, BTreeMap::new(), settled))
     }
@@ -103,13 +105,16 @@ impl Service {
     pub(super) fn share_topics<'a>(
         &self,
         principal: &Principal,
+        group: &str,
         partitions: impl Iterator<Item = &'a SharePartition>,
     ) -> ShareTopics {
         let find = |id: Uuid| -> Result<_, SharePartitionError> {
             let name =
                 self.topic_name_by_id(principal, id).map_err(SharePartitionError::TopicId)?;
             self.authorize(principal, Right::Consume, Resource::Topic(&name))?;
-            Ok(self.node.topic(&name, &id.to_string())?)
+            let topic = self.node.topic(&name, &id.to_string())?;
+            self.check_share_queue(principal, Operation::READ, group, &topic)?;
+            Ok(topic)
         };
         let mut topics = ShareTopics::new();
         for partition in partitions {

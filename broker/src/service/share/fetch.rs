@@ -15,6 +15,7 @@ use super::acknowledge::{ShareRequest, ShareTopics};
 use super::queues::find_queue;
 use super::sessions::{FINAL_EPOCH, INITIAL_EPOCH, SessionHandle};
 use super::{ShareConnection, SharePartition, SharePartitionError, ShareSessionError};
+use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, QueueId, QueueView};
 use crate::error::BrokerError;
@@ -178,7 +179,7 @@ impl Service {
             false => rotated(&session.partitions, session_epoch),
         };
         let acknowledged = acknowledgements.iter().map(|(partition, _)| partition);
-        let topics = self.share_topics(principal, wanted.iter().chain(acknowledged));
+        let topics = self.share_topics(principal, &group, wanted.iter().chain(acknowledged));
         let settled = self.settle_shared(&group, &session.holder, &topics, acknowledgements);
         let is_held_back = bounds.awaits_first_acknowledgement
             && session.holder.first_delivery.lock().is_outstanding(self.clock.monotonic());
@@ -325,6 +326,9 @@ impl Service {
     ) -> Result<bool, BrokerError> {
         self.reauthorize(fetch.principal, Right::Consume, Resource::Group(fetch.group))?;
         self.reauthorize(fetch.principal, Right::Consume, Resource::Topic(&source.queue.topic))?;
+        if self.has_queue_deny_rule(fetch.principal, Operation::READ, &source.queue.name) {
+            self.reauthorize(fetch.principal, Right::Consume, Resource::Queue(&source.queue.name))?;
+        }
         let demand = Demand {
             count_max: fetch.bounds.records_max - fetch.records,
             bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),

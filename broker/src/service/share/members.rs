@@ -54,6 +54,7 @@ impl Service {
         for topic in assignment.keys().filter_map(|name| view.topics.get(name)) {
             if find_queue(&view, group, topic).is_some()
                 || !self.is_allowed(principal, Operation::READ, Resource::Topic(&topic.name))
+                || self.check_share_queue(principal, Operation::READ, group, topic).is_err()
             {
                 continue;
             }
@@ -98,8 +99,7 @@ impl Service {
             Ok(()) => {
                 self.node.confirm_metadata().await?;
                 let view = self.node.shared_view();
-                let own = view.queues.values().filter(|queue| queue.share_group() == Some(group));
-                for queue in own.cloned().collect::<Vec<_>>() {
+                for queue in view.queues.of_share_group(group).cloned().collect::<Vec<_>>() {
                     delete_if_present(&self.node, &queue).await?;
                 }
             }

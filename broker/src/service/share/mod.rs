@@ -1,12 +1,14 @@
 //! Kafka's share groups (KIP-932) on top of queues (ADR 53).
 //!
 //! The group's coordinator knows only its members. Records are locked and acknowledged in a queue
-//! on each partition's leader. Permissions on the group and the topic apply, as in Kafka.
+//! on each partition's leader. Permissions on the group and the topic apply, as in Kafka, and so do
+//! deny rules on the queue.
 
 mod acknowledge;
 mod fetch;
 mod members;
 mod offsets;
+mod permissions;
 mod queues;
 mod sessions;
 

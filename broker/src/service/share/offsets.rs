@@ -8,7 +8,7 @@ use highwater_proto::v1::{self, position};
 
 use super::SharePartitionError;
 use super::members::delete_if_present;
-use super::queues::{find_queue, own_queue};
+use super::queues::{find_queue, own_queue, own_queue_name};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{Node, QueueView, TopicView};
@@ -66,11 +66,15 @@ impl Service {
         });
         let mut results = Vec::with_capacity(topics.len());
         for (topic, indexes) in topics {
-            if let Err(error) = self.authorize(principal, Right::See, Resource::Topic(&topic)) {
+            let queue = view.topics.get(&topic).and_then(|it| find_queue(&view, group, it));
+            let check_queue = |queue: &Arc<QueueView>| {
+                self.check_queue_not_denied(principal, Operation::DESCRIBE, &queue.name)
+            };
+            let allowed = self.authorize(principal, Right::See, Resource::Topic(&topic));
+            if let Err(error) = allowed.and_then(|()| queue.iter().try_for_each(check_queue)) {
                 results.push(ShareTopicOffsets::failed(topic, indexes, &error.into()));
                 continue;
             }
-            let queue = view.topics.get(&topic).and_then(|it| find_queue(&view, group, it));
             let described = match &queue {
                 Some(queue) => self.describe_queue_unchecked(queue).await.partitions,
                 None => Vec::new(),
@@ -127,9 +131,14 @@ impl Service {
         topic: &str,
     ) -> Result<Arc<QueueView>, CallError> {
         self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
-        let queue = self.ensure_share_queue(group, &*self.node.topic(topic, "")?).await?;
+        let topic = self.node.topic(topic, "")?;
+        self.check_share_queue(principal, Operation::ALTER, group, &topic)?;
+        let queue = self.ensure_share_queue(group, &topic).await?;
         if queue.share_group().is_none() {
             self.authorize_admin(principal, Operation::ALTER, Resource::Queue(&queue.name)).await?;
+        } else {
+            // `consume` on the group is what allows this move.
+            self.check_queue_not_denied(principal, Operation::READ, &queue.name)?;
         }
         Ok(queue)
     }
@@ -169,7 +178,12 @@ impl Service {
         for topic in topics {
             let found = self
                 .authorize(principal, Right::Consume, Resource::Topic(topic))
-                .and_then(|()| node.topic(topic, ""));
+                .and_then(|()| node.topic(topic, ""))
+                .and_then(|topic| {
+                    let queue = own_queue_name(group, &topic);
+                    self.check_queue_not_denied(principal, Operation::DELETE, &queue)
+                        .map(|()| topic)
+                });
             results.push(match found {
                 Ok(topic) => delete_own_queue(&node, group, &topic).await,
                 Err(error) => Err(error.into()),

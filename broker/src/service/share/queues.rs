@@ -9,7 +9,7 @@ use crate::cluster::{GroupConfig, QueueView, TopicView};
 use crate::error::QueueErrorKind;
 use crate::service::{CallError, Service, SharedView};
 
-fn own_queue_name(group: &str, topic: &TopicView) -> String {
+pub(super) fn own_queue_name(group: &str, topic: &TopicView) -> String {
     format!("{group}:{}", topic.name)
 }
 

@@ -1,6 +1,6 @@
 //! Permissions, audit records and quotas of queues, as `docs/security.md` states them.
 
-use highwater_client::{FetchOptions, NewTopic, Quota, Start};
+use highwater_client::{Auth, FetchOptions, NewTopic, Quota, Start};
 use highwater_proto::v1::{self, SettleAction};
 use kafka_protocol::messages::DescribeAclsRequest;
 use serde_json::Value;
@@ -100,6 +100,78 @@ async fn queue_grants_no_access_to_topics() {
     }
     operator.create(&[("dead_letter_topic", "salaries")]).await.unwrap();
     assert!(!is_allowed(operator.update(&[("dead_letter_topic", "other")], &[]).await));
+}
+
+const OWNER: [&str; 4] =
+    ["admin queue charges", "consume topic orders", "publish topic mine", "consume topic mine"];
+const TO_MINE: [(&str, &str); 2] = [("on_failure", "dead-letter"), ("dead_letter_topic", "mine")];
+
+/// Rejects a message. If it is not dead-lettered, makes it ready again and returns why.
+async fn reject_one(root: &Queue) -> Option<String> {
+    root.settle(SettleAction::Reject, &root.take(1).await).await;
+    root.until_counts(|counts| counts.dead_lettering + counts.in_flight == 0).await;
+    let stuck = root.list_stuck(None, 0).await.unwrap().messages.pop()?;
+    let all = || v1::QueueSelection { all_stuck: true, ..Default::default() };
+    until("the retry", || async { root.retry(all()).await.unwrap() == 1 }).await;
+    Some(stuck.reason)
+}
+
+async fn count_letters(secured: &SecuredBroker) -> usize {
+    let from_start = FetchOptions { start: Start::Earliest, ..FetchOptions::default() };
+    secured.local.admin().fetch("mine", 0, from_start).await.unwrap().events.len()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_need_the_current_permissions_of_the_user_who_chose_their_topic() {
+    let (secured, root) = start_secured().await;
+    let admin = secured.local.admin();
+    admin.create_topic(NewTopic::new("mine").partitions(1)).await.unwrap();
+    let (owner, _) = user(&secured, "owner", &OWNER).await;
+    owner.update(&TO_MINE, &[]).await.unwrap();
+    for (permission, missing) in
+        [(OWNER[1], "consume topic 'orders'"), (OWNER[2], "publish topic 'mine'")]
+    {
+        admin.withdraw("owner", &permission.parse().unwrap()).await.unwrap();
+        let why = reject_one(&root).await.unwrap();
+        assert!([FAILURE, "User:owner", missing].iter().all(|it| why.contains(it)), "{why}");
+        admin.grant("owner", &permission.parse().unwrap()).await.unwrap();
+    }
+    assert_eq!(count_letters(&secured).await, 0);
+    assert_eq!(reject_one(&root).await, None);
+
+    admin.remove_user("owner").await.unwrap();
+    assert!(reject_one(&root).await.is_some());
+    root.update(&TO_MINE[..1], &[]).await.unwrap();
+    assert_eq!(reject_one(&root).await, None);
+    assert_eq!(count_letters(&secured).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reader_of_dead_letters_cannot_make_unreadable_messages_fail() {
+    let (secured, root) = start_secured().await;
+    root.update(&TO_MINE, &[]).await.unwrap();
+    let (editor, _) = user(&secured, "editor", &OWNER).await;
+    editor.update(&[("max_deliveries", "1")], &[]).await.unwrap();
+    secured.local.admin().withdraw("editor", &OWNER[1].parse().unwrap()).await.unwrap();
+    assert!(reject_one(&root).await.unwrap().contains("User:editor"));
+    assert!(!is_allowed(editor.update(&[("lock", "100ms")], &[]).await));
+    editor.update(&[("unacked_max", "50")], &[]).await.unwrap();
+    assert_eq!(count_letters(&secured).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_without_an_owner_reach_no_user_who_could_have_redirected_them() {
+    let (secured, root) = start_secured().await;
+    let admin = secured.local.admin();
+    admin.set_auth(Auth::Open).await.unwrap();
+    Queue::new(&secured.broker.clients()).update(&TO_MINE, &[]).await.unwrap();
+    admin.set_auth(Auth::On).await.unwrap();
+    user(&secured, "support", &["admin queue charges", "consume topic mine"]).await;
+    user(&secured, "owner", &OWNER).await;
+    assert_eq!(reject_one(&root).await, None);
+    admin.withdraw("owner", &OWNER[1].parse().unwrap()).await.unwrap();
+    assert!(reject_one(&root).await.unwrap().contains("User:owner"));
+    assert_eq!(count_letters(&secured).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! A seeded model test: concurrent grants, revocations and changes of keys and passwords on three
 //! nodes, of which one may be down or cut off. Once the documented delay has passed, every protocol
 //! on every node must agree with the model or fail retriably; after the fault, it must agree.
+//! So must the data that the broker moves on each user's behalf.
 //!
 //! `HIGHWATER_ACCESS_SEEDS=100..200` chooses the seeds. A seed fixes the operations and faults, but
 //! not how they interleave. The operations of one round give the same state in every order.
@@ -12,6 +13,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tonic::{Code, Response, Status};
 
+use super::indirect_flows::Flows;
 use super::test_cluster::*;
 use crate::harness::*;
 use crate::kafka::credentials::{SHA_512, alter_scram_request};
@@ -294,14 +296,24 @@ fn no_node_accepts_a_revoked_credential_after_the_delay() {
 
 async fn run_seed(seed: u64) {
     let mut random = SmallRng::seed_from_u64(seed);
-    let mut rig = TestCluster::start(|_| {}).await;
+    let mut rig = TestCluster::start(|config| config.schedules.partitions = 1).await;
     let root = rig.enable_auth("root").await;
     // Wait until the administrator has propagated to every node.
     tokio::time::sleep(DELAY).await;
     let user = |number| User { name: format!("user-{number}"), ..User::default() };
     let mut world = Model { rig, root, users: (0..USERS).map(user).collect() };
-    for _ in 0..ROUNDS {
+    // The first round adds every user as an administrator.
+    world.round(&mut random).await;
+    let mut flows = Vec::new();
+    for user in &world.users {
+        let credential =
+            Credential { user: user.name.clone(), secret: user.password.clone().unwrap() };
+        flows.push(Flows::configure(&world.rig, &world.root, &credential).await);
+    }
+    for _ in 1..ROUNDS {
         world.round(&mut random).await;
+        let pairs = flows.iter_mut().zip(&world.users);
+        join_all(pairs.map(|(flows, user)| flows.check(&world.rig, user.is_admin))).await;
     }
     world.rig.nodes.stop_all().await;
 }

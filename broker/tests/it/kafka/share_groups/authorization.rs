@@ -1,6 +1,7 @@
 //! Permissions and quotas of share groups.
 
-use highwater_client::{NewTopic, Quota};
+use highwater_client::queue::NewQueue;
+use highwater_client::{Acl, AclOperation, AclResourceType, NewTopic, Quota};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use super::*;
@@ -8,6 +9,7 @@ use crate::access::SecuredBroker;
 use crate::data_access::{kafka_as, new_key, with_key};
 
 const GROUP_AUTHORIZATION_FAILED: i16 = 30;
+const OWN_QUEUE: &str = "billing:orders";
 
 struct Secured {
     secured: SecuredBroker,
@@ -32,6 +34,15 @@ impl Secured {
         let mut client = KafkaClient::new(vec![self.secured.broker.broker.kafka_addr().unwrap()]);
         client.user = Some(user);
         client
+    }
+
+    async fn deny_all(&self, user: &str, resource_type: AclResourceType, name: &str) {
+        let rule = Acl::deny(format!("User:{user}"), AclOperation::All, resource_type, name);
+        self.secured.local.admin().create_acls(&[rule]).await.unwrap();
+    }
+
+    fn queues(&self) -> QueueServiceClient<tonic::transport::Channel> {
+        QueueServiceClient::new(self.secured.broker.clients().channel())
     }
 
     async fn join(&self, user: &'static str) -> ShareMember {
@@ -115,4 +126,74 @@ async fn member_over_its_quota_locks_nothing() {
     let throttled = worker.fetch(0, 10).await;
     assert!(throttled.throttle_time_ms > 0 && deliveries(&throttled).is_empty(), "{throttled:?}");
     assert_eq!(node.join("ada").await.take(1).await, [(1, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deny_rule_on_a_queue_applies_to_every_request_of_its_share_group() {
+    for queue in [GROUP, OWN_QUEUE] {
+        let node = Secured::start().await;
+        if queue == GROUP {
+            node.secured.local.admin().create_queue(NewQueue::new(GROUP, TOPIC)).await.unwrap();
+        }
+        node.secured.user("worker", &["admin group *", "consume group *", "consume topic *"]).await;
+        let (client, mut member) = (node.client("worker"), node.join("worker").await);
+        assert_eq!(member.take(1).await, [(0, 1)]);
+        node.deny_all("worker", AclResourceType::Queue, queue).await;
+
+        assert_eq!(member.acknowledge(&[(0, 0, ACCEPT)]).await, TOPIC_AUTHORIZATION_FAILED);
+        let partition = member.fetch(0, 1).await.responses.remove(0).partitions.remove(0);
+        assert_eq!(partition.error_code, TOPIC_AUTHORIZATION_FAILED);
+        member.leave(&client).await;
+        client.expect(0, &offsets_request(Some(TOPIC)), TOPIC_AUTHORIZATION_FAILED).await;
+        client.expect(0, &alter_request(2), TOPIC_AUTHORIZATION_FAILED).await;
+        if queue == OWN_QUEUE {
+            client.expect(0, &delete_offsets_request(), TOPIC_AUTHORIZATION_FAILED).await;
+            let delete = DeleteGroupsRequest::default().with_groups_names(vec![group_id()]);
+            client.expect(2, &delete, GROUP_AUTHORIZATION_FAILED).await;
+            assert_eq!(client.configure_group(&[(LOCK, "100")]).await, GROUP_AUTHORIZATION_FAILED);
+        }
+        assert_eq!(node.client("ada").share_start_offset().await, 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deny_rule_on_a_share_group_applies_to_native_workers_of_its_queue() {
+    let node = Secured::start().await;
+    node.join("ada").await.take(1).await;
+    node.secured.user("worker", &["consume queue *", "consume topic *"]).await;
+    let key = new_key(&node.secured, "worker").await;
+    let request = v1::QueueServiceReceiveRequest { queue: OWN_QUEUE.into(), ..Default::default() };
+    node.queues().receive(with_key(&key, request.clone())).await.unwrap();
+    node.deny_all("worker", AclResourceType::Group, GROUP).await;
+    let denied = node.queues().receive(with_key(&key, request)).await.unwrap_err();
+    assert_eq!(reason(&denied), "NOT_ALLOWED");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn administrator_of_a_group_gets_no_dead_letters_of_a_topic_that_it_may_not_read() {
+    let to_mine = ("errors.deadletterqueue.topic.name", "mine");
+    let limit = |count| ("share.delivery.count.limit", count);
+    // The first change precedes the group's queue, so that its topic is not known yet.
+    for (first, second) in [(to_mine, to_mine), (limit("1"), limit("2"))] {
+        let node = Secured::start().await;
+        node.secured.local.admin().create_topic(NewTopic::new("mine")).await.unwrap();
+        assert_eq!(node.client("ada").configure_group(&[to_mine]).await, OK);
+        let permissions = ["admin group billing", "publish topic mine", "consume topic mine"];
+        node.secured.user("ops", &permissions).await;
+        assert_eq!(node.client("ops").configure_group(&[first]).await, OK);
+
+        let mut member = node.join("ada").await;
+        member.take(1).await;
+        assert_eq!(member.acknowledge(&[(0, 0, REJECT)]).await, OK);
+        let key = new_key(&node.secured, "ada").await;
+        until("the message to be stuck", || async {
+            let request =
+                v1::QueueServiceListStuckRequest { queue: OWN_QUEUE.into(), ..Default::default() };
+            let stuck = node.queues().list_stuck(with_key(&key, request)).await.unwrap();
+            stuck.into_inner().messages.iter().any(|it| it.reason.contains("User:ops"))
+        })
+        .await;
+        assert_eq!(node.client("ada").share_start_offset().await, 0);
+        assert_eq!(node.client("ops").configure_group(&[second]).await, GROUP_AUTHORIZATION_FAILED);
+    }
 }

@@ -31,6 +31,17 @@ pub(crate) struct RaftLog {
 }
 
 impl RaftLog {
+    /// Returns the checkpoint for a snapshot. A group that was recovered from an empty replica has
+    /// its checkpoint at index 0, which raft cannot send. Entry 1 is its first leader's empty
+    /// entry, so the same state is valid there.
+    fn checkpoint_to_send(&self) -> ReplicaCheckpoint {
+        let checkpoint = self.snapshot.clone();
+        match self.reader.term(1).filter(|_| checkpoint.index == 0) {
+            Some(term) => ReplicaCheckpoint { index: 1, term, applied_index: 1, ..checkpoint },
+            None => checkpoint,
+        }
+    }
+
     fn record_read_error(&self, error: &StorageError) -> raft::Error {
         *self.read_error.borrow_mut() = Some(error.to_string());
         raft::Error::Store(raft::StorageError::LogTemporarilyUnavailable)
@@ -56,6 +67,10 @@ impl raft::Storage for RaftLog {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
+        if low == 1 && context.can_async() {
+            // A new replica needs a snapshot to learn the membership: see `checkpoint_to_send`.
+            return Err(raft::Error::Store(raft::StorageError::Compacted));
+        }
         let bytes_max = max_size.into().unwrap_or(u64::MAX).min(FETCH_BYTES_MAX);
         // Verify checksums, except for batches that are only being applied. Their payload is not
         // used, and checksumming it again would take a sixteenth of a loaded broker's time.
@@ -108,12 +123,12 @@ impl raft::Storage for RaftLog {
             return Err(raft::Error::Store(raft::StorageError::SnapshotTemporarilyUnavailable));
         }
         let compacted = manifest.as_ref().map(convert::manifest_to_wire);
-        let checkpoint = ReplicaCheckpoint { compacted, ..self.snapshot.clone() };
+        let checkpoint = ReplicaCheckpoint { compacted, ..self.checkpoint_to_send() };
         let mut snapshot =
             Snapshot { data: checkpoint.encode_to_vec().into(), ..Default::default() };
         let metadata = snapshot.mut_metadata();
-        metadata.index = self.snapshot.index;
-        metadata.term = self.snapshot.term;
+        metadata.index = checkpoint.index;
+        metadata.term = checkpoint.term;
         let members = self
             .snapshot
             .members

@@ -114,5 +114,8 @@ async fn health_leads_from_a_wiped_disk_to_the_recovery_of_its_only_replica() {
         .await;
     set_factor(&nodes, "orders", 3).await;
     assert_eq!(settled_replicas(&nodes, "orders").await, [3]);
+    // The new replicas can elect a leader only if they have received the membership.
+    nodes.stop(2).await;
+    nodes.leader(nodes.groups("orders")[0]).await;
     nodes.stop_all().await;
 }

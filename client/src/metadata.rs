@@ -351,11 +351,17 @@ impl Metadata {
         (address, response)
     }
 
-    fn update_nodes(&self, nodes: Vec<v1::Node>) {
+    fn update_nodes(&self, mut nodes: Vec<v1::Node>) {
         if !nodes.is_empty() {
-            let known = nodes.into_iter().filter(|node| !node.address.is_empty());
+            nodes.retain(|node| !node.address.is_empty());
+            nodes.sort_by_key(|node| node.id);
             let mut state = self.state.lock();
-            state.advertised = known.map(|node| (node.id, node.address)).collect();
+            let alive: Vec<usize> = (0..nodes.len()).filter(|index| nodes[*index].alive).collect();
+            // A dead node's address may lead to a broker that has lost its data.
+            if state.advertised.is_empty() && !alive.is_empty() {
+                state.sticky = alive[state.sticky % alive.len()];
+            }
+            state.advertised = nodes.into_iter().map(|node| (node.id, node.address)).collect();
             state.choose_addresses(&self.routes);
         }
     }

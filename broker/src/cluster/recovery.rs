@@ -92,6 +92,10 @@ impl Node {
     }
 
     fn resolve_lost_group(&self, topic: &str, partition: u32) -> Result<LostGroup, BrokerError> {
+        if self.inner.membership.cluster_id().is_empty() {
+            // This node knows no others, so it would report that no copy is left.
+            return Err(BrokerError::NotReady { why: self.inner.membership.waiting_reason() });
+        }
         if topic.is_empty() {
             let holders = self.other_nodes().into_keys().chain([self.id()]).collect();
             return Ok(LostGroup { group: METADATA_GROUP, holders, partition: None });

@@ -101,10 +101,13 @@ async fn health_leads_from_a_wiped_disk_to_the_recovery_of_its_only_replica() {
     create(&nodes, 1, 1).await;
     nodes.broker(0).node().reassign_partition("orders", 0, vec![3], Vec::new()).await.unwrap();
     healthy(&nodes, 0).await;
-    let admin = admin(&nodes).await;
     nodes.stop(2).await;
     nodes.wipe(2);
     nodes.run(2).await;
+    until("failure detection", async || !nodes.broker(0).node().is_alive(3)).await;
+    let at_wiped = nodes.clients(2).cluster().recover(v1::RecoverRequest::default()).await;
+    assert_eq!(reason(&at_wiped.unwrap_err()), "NOT_READY");
+    let admin = admin(&nodes).await;
     until_problem(&admin, "cluster add-node 3", true).await;
     add(&nodes, 0, 3).await.unwrap();
     nodes.all_ready().await;

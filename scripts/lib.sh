@@ -8,6 +8,8 @@ declare -A waiter=()
 # What goes before the commands of a client, and by node before that of the broker: to run them somewhere else, as in a network of their own.
 client=(env)
 declare -A place=()
+# The seeds of nodes that join a running cluster.
+declare -A seeds_of=()
 # More for `cargo build`.
 build_flags=()
 # Functions to call, with the exit status, before the work folder goes.
@@ -30,6 +32,18 @@ apt() {
 need() {
     command -v "$1" >/dev/null && return
     { apt update && apt install -y --no-install-recommends "$2"; } || skip "$1 is not there: install the package $2"
+}
+
+# Sets `promtool` to the path of that program.
+need_promtool() {
+    local tools=${CARGO_TARGET_DIR:-$root/target}/tools/prometheus
+    promtool=$(command -v promtool || echo "$tools/usr/bin/promtool")
+    if ! [ -x "$promtool" ]; then
+        # Unpacked, not installed: the package would start a server.
+        mkdir -p "$tools"
+        { apt update && (cd "$tools" && apt download prometheus && dpkg-deb -x prometheus_*.deb . && rm prometheus_*.deb); } ||
+            skip 'promtool is not there: it comes with Prometheus'
+    fi
 }
 
 # Creates or updates the virtual environment $1 with the requirements in file $2.
@@ -134,7 +148,7 @@ start_node() {
         ${place[$node]:-} "$bin/broker" --node-id "$node" --data-dir "$work/node$node" \
             --listen "$address:$port" --internal-listen "$address:$((port + 1))" \
             --http-listen "$address:$((port + 2))" --kafka-listen "$address:$((port + 3))" \
-            --web-listen "$address:$((port + 4))" ${registry[@]+"${registry[@]}"} --seeds "$(addresses 1)" &
+            --web-listen "$address:$((port + 4))" ${registry[@]+"${registry[@]}"} --seeds "${seeds_of[$node]:-$(addresses 1)}" &
         echo $! >"$work/node$node.pid"
         wait $!
     ) >>"$work/node$node.log" 2>&1 </dev/null &

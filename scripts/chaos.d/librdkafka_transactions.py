@@ -32,6 +32,15 @@ REQUEST_TIMEOUT_S = 5
 # Limits the load to about five transfers a second, and keeps a transaction open most of the time.
 RECORD_INTERVAL_S = 0.06
 COPY_INTERVAL_S = 0.3
+CLIENT_SETTINGS = {
+    "log_level": 3,
+    "reconnect.backoff.max.ms": 1000,
+    "socket.timeout.ms": REQUEST_TIMEOUT_S * 1000,
+    "socket.connection.setup.timeout.ms": 3000,
+    # After a rebootstrap, send_offsets_to_transaction waits forever for the closed handle
+    # of the group's coordinator, which librdkafka 2.16 keeps in its cache.
+    "metadata.recovery.strategy": "none",
+}
 
 
 class NeedsNewClient(Exception):
@@ -93,16 +102,7 @@ class Worker:
         self.partitions = partitions
         self.folder = folder
         self.name = name
-        self.common = {
-            "bootstrap.servers": bootstrap,
-            "log_level": 3,
-            "reconnect.backoff.max.ms": 1000,
-            "socket.timeout.ms": REQUEST_TIMEOUT_S * 1000,
-            "socket.connection.setup.timeout.ms": 3000,
-            # After a rebootstrap, send_offsets_to_transaction waits forever for the closed handle
-            # of the group's coordinator, which librdkafka 2.16 keeps in its cache.
-            "metadata.recovery.strategy": "none",
-        }
+        self.common = {"bootstrap.servers": bootstrap, **CLIENT_SETTINGS}
         self.history = (folder / f"{name}.history").open("wb", buffering=0)
 
     def record(self, *fields: object) -> None:
@@ -184,6 +184,11 @@ class Worker:
 
 
 def poll(consumer: Consumer, timeout_s: float) -> Record | None:
+    message = poll_message(consumer, timeout_s)
+    return None if message is None else to_record(message)
+
+
+def poll_message(consumer: Consumer, timeout_s: float) -> Message | None:
     message = consumer.poll(timeout_s)
     if message is None:
         return None
@@ -199,7 +204,7 @@ def poll(consumer: Consumer, timeout_s: float) -> Record | None:
             raise NeedsNewClient(error.str())
         print(error, file=sys.stderr)
         return None
-    return to_record(message)
+    return message
 
 
 def to_record(message: Message) -> Record:

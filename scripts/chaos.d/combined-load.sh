@@ -1,0 +1,163 @@
+# shellcheck shell=bash
+# The cluster and the rounds of the combined workload. Sourced by scripts/chaos, never run.
+#
+# The steps are in combined-steps.sh. The clients and the ledger are the Python package `combined`.
+
+# How long anything may take that has to happen eventually.
+deadline_s=${CHAOS_DEADLINE_S:-180}
+# The release from which the step `upgrade` starts.
+previous_release=889f87c
+workload_pid='' plan=() mounted=()
+
+# Whether the run can include the step $1.
+is_planned() { [ -z "$steps" ] || [[ ,${steps//+/,}, == *,$1,* ]]; }
+
+# Checks the options, and sets `plan` to the rounds that --steps lists.
+plan_combined() {
+    local name names
+    [ "$clients" = combined ] || die 'the combined workload cannot run with other clients'
+    [ -z "$only" ] || die 'the combined workload takes --steps instead of --only'
+    all+=(transfer_leaders "${operations[@]}")
+    IFS=, read -ra plan <<<"$steps"
+    IFS=,+ read -ra names <<<"$steps"
+    for name in "${names[@]}"; do
+        [[ " ${all[*]} upgrade " == *" $name "* ]] || die "there is no step '$name'; the steps are: upgrade ${all[*]}"
+    done
+    [[ $steps != ?*upgrade* ]] || die 'upgrade can only be the first step'
+    [ -z "$steps" ] || [ -n "$minutes$rounds" ] || rounds=${#plan[@]}
+    [[ ${rate:=9} =~ ^[1-9][0-9]*$ ]] || die "--rate needs a positive number, not '$rate'"
+    partitions=3 topics=(orders accounts shipments profiles clicks) founders=("${nodes[@]}")
+}
+
+install_combined() {
+    install_librdkafka
+    need_promtool
+    need openssl openssl
+    need faketime faketime
+    libfaketime=$(faketime -m -f +0 printenv LD_PRELOAD)
+    if is_planned fill_disk; then need mkfs.ext4 e2fsprogs; fi
+    if is_planned upgrade; then previous_bin=$("$root/scripts/releases")/$previous_release; fi
+}
+
+# Calls a method of `Workload` in combined/workload.py, and waits for it.
+workload() {
+    # The subshell takes the SIGPIPE if the workload has exited.
+    (echo "$*" >&"$workload_in") && read -r -u "$workload_out" ||
+        die "round ${round:-0} (${taken_steps[*]:-setup}) of seed $seed failed at '$*'; see clients/verdict"
+}
+
+stop_combined() {
+    local disk
+    [ -z "$workload_pid" ] || kill -- "$workload_pid" "-$workload_pid" 2>/dev/null || true
+    for disk in "${mounted[@]}"; do umount --lazy "$disk"; done
+}
+at_exit+=(stop_combined)
+
+# Runs broker-cli as the operator, and returns its status. Sets `output`.
+try_admin() { output=$("${client[@]}" "$bin/broker-cli" --server "$(servers)" --timeout "${deadline_s}s" --yes "$@" 2>&1); }
+admin() { try_admin "$@" || die "round $round: broker-cli $*: $output"; }
+
+# Creates $1.pem and $1.key. The certificate is also valid on a node whose clock is wrong.
+make_certificate() {
+    output=$(faketime -f -100d openssl req -x509 -days 1000 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+        -subj "/CN=${1##*/}" -keyout "$1.key" -out "$1.pem" "${@:2}" 2>&1) || die "cannot create $1.pem: $output"
+}
+
+# Gives node $1 a certificate, which authorization requires, and a disk that can be filled.
+equip_node() {
+    local node=$1 tls=$work/tls disk=$work/node$1
+    make_certificate "$tls/$node" -CA "$tls/ca.pem" -CAkey "$tls/ca.key" \
+        -addext basicConstraints=critical,CA:FALSE -addext "subjectAltName=URI:highwater://node/$node"
+    place[$node]+=" env HIGHWATER__INTERNAL_TLS__CA_FILE=$tls/ca.pem"
+    place[$node]+=" HIGHWATER__INTERNAL_TLS__CERT_FILE=$tls/$node.pem HIGHWATER__INTERNAL_TLS__KEY_FILE=$tls/$node.key"
+    is_planned fill_disk || return 0
+    mkdir -m 700 "$disk"
+    truncate -s 2G "$disk.img"
+    mkfs.ext4 -q -m 0 "$disk.img"
+    mount -o loop "$disk.img" "$disk" || skip 'the step fill_disk needs permission to mount a loop device'
+    mounted+=("$disk")
+    rm "$disk.img"
+    erase_disk "$node"
+}
+
+# Makes the arguments the cluster's nodes, for the faults and for the clients.
+set_nodes() {
+    local node other list=()
+    nodes=("$@") count=$# seeds_of=()
+    for node in "$@"; do
+        list+=("$node:$(host "$node"):$(client_port "$node")")
+        [ "$*" != "${founders[*]}" ] || continue
+        # An empty node that is among its own seeds would try to bootstrap a cluster.
+        for other in $(others "$node"); do
+            seeds_of[$node]+=${seeds_of[$node]:+,}$(host "$other"):$(($(client_port "$other") + 1))
+        done
+    done
+    workload set_nodes "${list[@]}"
+}
+
+# Starts an empty cluster whose only user is the operator.
+bootstrap_cluster() {
+    local socket=(env -u HIGHWATER_API_KEY_FILE "$bin/broker-cli" --server "unix:$work/node1/admin.sock" --timeout "${deadline_s}s")
+    set_nodes "${founders[@]}"
+    next_node=$((count + 1))
+    start_all
+    output=$({
+        "${socket[@]}" cluster health --wait &&
+            "${socket[@]}" user add operator --may 'admin cluster' &&
+            "${socket[@]}" user key add operator >"$HIGHWATER_API_KEY_FILE"
+    } 2>&1) || die "cannot bootstrap a cluster: $output"
+    wait_healthy "${deadline_s}s"
+}
+
+start_combined() {
+    local node folder=$work/clients
+    export HIGHWATER__AUTH__INITIAL=on HIGHWATER__AUTH__PLAIN_SECRETS=accepted HIGHWATER_API_KEY_FILE=$folder/operator.key
+    export HIGHWATER__TOPICS__RETENTION_CHECK_MS=1000 HIGHWATER__KAFKA__FIRST_REBALANCE_MS=500
+    export HIGHWATER__TOPICS__DEFAULT_REPLICATION_FACTOR=$replicas HIGHWATER__GROUPS__OFFSETS_PARTITIONS=$partitions
+    export HIGHWATER__TRANSACTIONS__PARTITIONS=$partitions HIGHWATER__SCHEDULES__PARTITIONS=$partitions
+    mkdir "$folder" "$work/tls"
+    make_certificate "$work/tls/ca"
+    for node in "${nodes[@]}"; do equip_node "$node"; done
+    mkfifo "$work/commands" "$work/responses"
+    PYTHONPATH=$chaos_sources "${client[@]}" "$chaos_installed/python/bin/python" -B -m combined \
+        "$bin/broker-cli" "$folder" "$promtool" "$seed" "$rate" "$deadline_s" \
+        2> >(tee "$folder/verdict" >&2) <"$work/commands" >"$work/responses" &
+    workload_pid=$!
+    exec {workload_in}>"$work/commands" {workload_out}<"$work/responses"
+    bin=${previous_bin:-$bin} bootstrap_cluster
+    workload create
+}
+
+take_step() {
+    local topic
+    taken_steps+=("$1")
+    inject "$1"
+    [ "$1" = commands ] || return 0
+    # The topics outlive the round, and later faults need their replicas.
+    for topic in "${topics[@]}"; do admin topic alter "$topic" --replication-factor "$replicas"; done
+    come_back
+}
+
+combined_round() {
+    # With `transactions` set, transfer_leaders also moves the coordinators.
+    local transactions=1 name left names=() taken_steps=()
+    RANDOM=$(((seed * 1009 + round) % 32768))
+    if [ -n "$steps" ]; then
+        IFS=+ read -ra names <<<"${plan[(round - 1) % ${#plan[@]}]}"
+    elif [ "$round" = 1 ]; then
+        names=(upgrade)
+    else
+        for ((left = ${faults:-1 + RANDOM % 3}; left > 0; left--)); do
+            draw_fault
+            names+=("$name")
+        done
+    fi
+    say "round $round (seed $seed) at $(date -u +%T): ${names[*]}"
+    workload resume
+    for name in "${names[@]}"; do
+        # A plan that repeats upgrades only once.
+        [ "$name" = upgrade ] && [ "$round" -gt 1 ] || take_step "$name"
+    done
+    workload check
+    check_nodes
+}

@@ -1,0 +1,244 @@
+# shellcheck shell=bash
+# The operations that the combined workload mixes with the faults. Sourced by scripts/chaos, never run.
+#
+# To add one, write a function and list it here. It starts on a healthy cluster under load, and
+# leaves one that can become healthy again.
+
+operations=(back_up restore grow shrink change_settings change_permissions evolve_schema add_partitions
+    kill_workers fill_disk clock_behind clock_ahead start_ahead)
+
+# Sets `choice` to one of the arguments.
+choose() { shift $((RANDOM % $#)); choice=$1; }
+
+restart_node() {
+    stop_node "$1" TERM
+    start_node "$1"
+}
+
+# Transfers to node $1 the leadership of the topics after it, wherever it can take it.
+lead_on() {
+    local topic partition
+    for topic in "${@:2}"; do
+        for ((partition = 0; partition < partitions; partition++)); do
+            cli --server "$(servers)" cluster transfer-leader "$topic" -p "$partition" --to "$1" >/dev/null 2>&1 || true
+        done
+    done
+}
+
+# --- upgrades
+
+# Restarts the nodes one at a time with the broker in folder $1.
+roll_to() {
+    local node
+    for node in "${nodes[@]}"; do
+        bin=$1 restart_node "$node"
+        wait_healthy "${deadline_s}s"
+    done
+    workload expect_progress
+}
+
+# Sets `level`.
+read_feature_level() {
+    admin cluster info -o json
+    level=$(sed -n 's/.*"feature_level": *\([0-9]*\).*/\1/p' <<<"$output")
+}
+
+upgrade() {
+    local level old_level deadline
+    read_feature_level
+    old_level=$level
+    say "  upgrade from $previous_release"
+    roll_to "$bin"
+    read_feature_level
+    [ "$level" = "$old_level" ] || die "the feature level rose to $level without 'cluster finalize'"
+    say "  rollback to $previous_release"
+    roll_to "$previous_bin"
+    say "  second upgrade, and cluster finalize"
+    roll_to "$bin"
+    admin cluster finalize
+    deadline=$((SECONDS + deadline_s))
+    until read_feature_level && [ "$level" -gt "$old_level" ]; do
+        [ "$SECONDS" -lt "$deadline" ] || die "the feature level is still $level after 'cluster finalize'"
+        sleep 0.2
+    done
+}
+
+# --- backups
+
+back_up() {
+    local attempt
+    say "  backup"
+    # A run reports it if retention or compaction overtook it, or if it could not pause commits.
+    for ((attempt = 1; ; attempt++)); do
+        workload backup_started
+        if try_admin backup create "$work/backup" -o json && [[ $output != *'"whole_transactions": false'* ]]; then break; fi
+        [ "$attempt" -lt 10 ] || die "round $round: $attempt backups in a row failed: $output"
+        say "    repeating it after: $(grep -E '^(error|warning)' <<<"$output" | tail -n 1)"
+    done
+    workload backup_finished
+    admin backup prune "$work/backup" --keep-last 2
+    admin backup verify "$work/backup"
+}
+
+# The cluster is lost soon after a backup, and the clients continue on a new one.
+restore() {
+    local node
+    pause_seconds 1 3
+    back_up
+    say "  restore into a new cluster"
+    workload stop
+    check_nodes
+    for node in "${nodes[@]}"; do
+        stop_node "$node" KILL
+        erase_disk "$node"
+    done
+    bootstrap_cluster
+    admin backup restore "$work/backup" --run latest --dry-run
+    admin backup restore "$work/backup" --run latest
+    rm -rf "$work/restored-backup"
+    mv "$work/backup" "$work/restored-backup"
+    wait_healthy "${deadline_s}s"
+    workload restored
+}
+
+# --- membership
+
+grow() {
+    local node=$next_node deadline=$((SECONDS + deadline_s))
+    if [ "$count" -ge $((replicas + 2)) ]; then shrink; come_back; fi
+    say "  node $node joins"
+    next_node=$((node + 1))
+    if [ -z "${place[$node]:-}" ]; then
+        plug_in_node "$node"
+        equip_node "$node"
+    fi
+    set_nodes "${nodes[@]}" "$node"
+    start_node "$node"
+    until try_admin cluster health --readyz "$(host "$node"):$(($(client_port "$node") + 2))"; do
+        [ "$SECONDS" -lt "$deadline" ] || die "round $round: node $node does not become ready: $output"
+        sleep 0.5
+    done
+    wait_healthy "${deadline_s}s"
+    admin cluster rebalance --execute
+    # While the replicas move.
+    kill_one
+}
+
+shrink() {
+    local node remaining
+    if [ "$count" -le "$replicas" ]; then grow; come_back; fi
+    pick node
+    say "  node $node is removed"
+    mapfile -t remaining < <(others "$node")
+    set_nodes "${remaining[@]}"
+    admin cluster remove-node "$node" --wait
+    stop_node "$node" KILL
+    erase_disk "$node"
+}
+
+# --- administration
+
+change_settings() {
+    local topic choice
+    for topic in orders accounts shipments; do
+        choose compression.type={producer,zstd,lz4,none} segment.ms={20s,5m} retention.ms={2d,7d,-1} \
+            message.timestamp.type={CreateTime,LogAppendTime} max.message.bytes={256KiB,2MiB}
+        say "  topic $topic gets $choice"
+        admin topic alter "$topic" -c "$choice"
+    done
+    choose --lock={3s,10s} --unacked-max={50,10000} --retention={hold,topic}
+    say "  queue shipping is paused, and gets $choice"
+    admin queue alter shipping --paused true "$choice"
+    pause_seconds 1 2
+    admin queue alter shipping --paused false
+}
+
+change_permissions() {
+    local choice permission
+    workload operate change_permissions
+    choose 'orders publish topic orders' 'billing publish topic shipments' 'billing consume group billing' \
+        'shipping consume queue shipping' 'reminders publish topic accounts' 'fees publish transaction fees'
+    say "  the partner's access changes, and '$choice' is revoked for a moment"
+    read -ra permission <<<"$choice"
+    workload excuse_denials
+    admin user may-not "${permission[@]}"
+    pause_seconds 2 4
+    admin user may "${permission[@]}"
+}
+
+evolve_schema() {
+    say "  orders get a new schema version"
+    workload operate evolve_schema
+}
+
+# Leaves out the compacted topic, whose keys have to stay in their partitions.
+add_partitions() {
+    local choice total
+    choose orders accounts shipments
+    admin topic describe "$choice" -o json
+    total=$(($(grep -c '"partition":' <<<"$output") + 1))
+    say "  topic $choice grows to $total partitions"
+    admin topic alter "$choice" --partitions "$total"
+}
+
+kill_workers() {
+    say "  kill -9 of the worker processes"
+    workload kill_workers
+}
+
+# --- machines
+
+fill_disk() {
+    local node filler writer
+    pick node
+    say "  the disk of node $node is full"
+    lead_on "$node" orders clicks
+    filler=$work/node$node/filler
+    : >"$filler"
+    # Keeps taking the space that retention frees. ext4 keeps what a failed fallocate has allocated.
+    while [ -e "$filler" ]; do
+        fallocate --length 2G "$filler" 2>/dev/null || true
+        sleep 0.2
+    done &
+    writer=$!
+    workload expect_problem "$node" disk HighwaterDiskFull
+    workload expect_progress
+    kill "$writer"
+    wait "$writer" || true
+    rm "$filler"
+}
+
+# Offsets the clock of node $1 by $2. A node keeps reading its file until its next restart.
+set_clock() {
+    echo "$2" >"$work/clock.new"
+    mv "$work/clock.new" "$work/clock$1"
+}
+
+# Restarts a node with its clock off by $1, changes that to $2, and later corrects it.
+wrong_clock() {
+    local node usual ends_at
+    pick node
+    say "  the clock of node $node is off by $1 at its start, and then by $2"
+    set_clock "$node" "$1"
+    usual=${place[$node]}
+    place[$node]+=" LD_PRELOAD=$libfaketime FAKETIME_TIMESTAMP_FILE=$work/clock$node"
+    place[$node]+=" FAKETIME_CACHE_DURATION=1 FAKETIME_DONT_FAKE_MONOTONIC=1"
+    restart_node "$node"
+    place[$node]=$usual
+    workload expect_progress
+    workload operate open_long_transaction
+    set_clock "$node" "$2"
+    lead_on "$node" clicks __scheduled __transactions orders
+    # Longer than the retention of `clicks`.
+    ends_at=$((SECONDS + 17))
+    workload expect_problem "$node" clock HighwaterClockWrong
+    workload expect_progress
+    while [ "$SECONDS" -lt "$ends_at" ]; do sleep 0.5; done
+    set_clock "$node" +0
+    workload expect_progress
+    workload operate commit_long_transaction
+}
+
+clock_behind() { wrong_clock +0 -2h; }
+clock_ahead() { wrong_clock +0 +30d; }
+start_ahead() { wrong_clock +30d +30d; }

@@ -1,0 +1,190 @@
+"""What clients sent and had acknowledged, and the rules that compare it with the cluster's contents.
+
+Does no I/O. Times are seconds on the clients' monotonic clock. Checks yield their violations.
+"""
+
+import math
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+EXAMPLES_MAX = 5
+
+
+class Position(NamedTuple):
+    partition: int
+    offset: int
+
+
+class Event(NamedTuple):
+    id: str
+    key: str
+    value: bytes | None
+
+
+class Record(NamedTuple):
+    event: Event
+    position: Position
+
+    def __str__(self) -> str:
+        return f"{self.event.id}@{self.position.partition}:{self.position.offset}"
+
+
+def violation(what: str, cases: Iterable[object]) -> Iterator[str]:
+    """Yields one line for all `cases`, or nothing if there are none."""
+    if found := list(cases):
+        examples = ", ".join(map(str, found[:EXAMPLES_MAX]))
+        yield f"{what} ({len(found)}): {examples}{', ...' if len(found) > EXAMPLES_MAX else ''}"
+
+
+def compare(what: str, reported: object, expected: object) -> Iterator[str]:
+    if reported != expected:
+        yield f"{what} is {reported}, but should be {expected}"
+
+
+@dataclass(slots=True)
+class Write:
+    """One attempt to publish. Until it is acknowledged, it may or may not have taken effect."""
+
+    event: Event
+    sent_at: float
+    acknowledged_at: float = math.inf
+    position: Position | None = None
+    copies_max: int = 1
+
+    @property
+    def is_acknowledged(self) -> bool:
+        return self.acknowledged_at < math.inf
+
+    def __str__(self) -> str:
+        return str(Record(self.event, self.position)) if self.position else self.event.id
+
+
+class Ledger:
+    """The writes to one stream of events, in the order in which they were sent."""
+
+    def __init__(self) -> None:
+        self.writes: dict[str, Write] = {}
+
+    def send(self, event: Event, now: float) -> None:
+        self.writes[event.id] = Write(event, now)
+
+    def acknowledge(self, event: Event, now: float, position: Position | None = None) -> None:
+        write = self.writes[event.id]
+        write.acknowledged_at, write.position = min(now, write.acknowledged_at), position
+
+    def observe(self, log: Iterable[Record], now: float) -> None:
+        """Treats records that were read as acknowledged, so that they may no longer vanish or move."""
+        for it in log:
+            self.writes.setdefault(it.event.id, Write(it.event, now))
+            self.acknowledge(it.event, now, it.position)
+
+    def rewind(self, backup_started_at: float) -> None:
+        """Withdraws the acknowledgements that a restored backup does not have to honour."""
+        for it in self.writes.values():
+            if it.acknowledged_at >= backup_started_at:
+                it.acknowledged_at, it.position = math.inf, None
+
+    def check_kept(self, log: Sequence[Record]) -> Iterator[str]:
+        """Every acknowledged event is in the log, at its position if that is known."""
+        ids, records = {it.event.id for it in log}, set(log)
+        required = [it for it in self.writes.values() if it.is_acknowledged]
+        yield from violation("acknowledged events are lost", (it for it in required if it.event.id not in ids))
+        yield from violation(
+            "events are not at their acknowledged offsets",
+            (it for it in required if it.event.id in ids and it.position and (it.event, it.position) not in records),
+        )
+
+    def check_sent(self, log: Sequence[Record]) -> Iterator[str]:
+        """The log holds only events that were sent, unchanged and once."""
+        known = [it for it in log if it.event.id in self.writes]
+        copies = Counter(it.event.id for it in known)
+        yield from violation("events should not exist", (it for it in log if it.event.id not in self.writes))
+        yield from violation("events have changed", (it for it in known if it.event != self.writes[it.event.id].event))
+        yield from violation(
+            "events are duplicated", (it for it in known if copies[it.event.id] > self.writes[it.event.id].copies_max)
+        )
+
+    def check_log(self, log: Sequence[Record]) -> Iterator[str]:
+        yield from self.check_kept(log)
+        yield from self.check_sent(log)
+
+    def check_latest(self, values: Mapping[str, bytes | None]) -> Iterator[str]:
+        """Each key has the value of its last acknowledged write, or of one with an unknown outcome."""
+        latest: dict[str, bytes | None] = dict.fromkeys(values)
+        possible = set()
+        for it in self.writes.values():
+            if it.is_acknowledged:
+                latest[it.event.key] = it.event.value
+            else:
+                possible.add((it.event.key, it.event.value))
+        yield from violation(
+            "keys lack their latest value",
+            (
+                f"{key} is {values.get(key)!r} instead of {value!r}"
+                for key, value in latest.items()
+                if values.get(key) != value and (key, values.get(key)) not in possible
+            ),
+        )
+
+    def reset(self, events: Iterable[Event], now: float) -> None:
+        """Replaces the history with its verified result, which resolves all unknown outcomes."""
+        self.writes = {it.id: Write(it, now, now) for it in events}
+
+    def expire(self, log_starts: Mapping[int, int], now: float, age_min: float) -> list[str]:
+        """Forgets the events that retention has deleted. Those younger than `age_min` are violations."""
+        deleted = [
+            it for it in self.writes.values() if it.position and it.position.offset < log_starts[it.position.partition]
+        ]
+        for it in deleted:
+            del self.writes[it.event.id]
+        fresh = (f"{it} within {now - it.sent_at:.1f} s" for it in deleted if now - it.sent_at < age_min)
+        return list(violation("retention deleted fresh events", fresh))
+
+
+def check_outputs(expected: Iterable[Event], log: Sequence[Record]) -> Iterator[str]:
+    """An exactly-once worker wrote each expected output once, and nothing else."""
+    wanted = dict.fromkeys(expected)
+    copies = Counter(it.event for it in log)
+    yield from violation("outputs are missing", (it.id for it in wanted if not copies[it]))
+    yield from violation("outputs are duplicated", (it for it in log if copies[it.event] > 1))
+    yield from violation("outputs match no input", (it for it in log if it.event not in wanted))
+
+
+def check_whole(transactions: Iterable[Sequence[Event]], log: Sequence[Record]) -> Iterator[str]:
+    present = {it.event for it in log}
+    torn = (it for it in transactions if 0 < len(present.intersection(it)) < len(it))
+    yield from violation("transactions are partly visible", (f"{it[0].id} to {it[-1].id}" for it in torn))
+
+
+def check_queue(
+    jobs: Sequence[Record],
+    handled: Sequence[str],
+    rejected: Collection[str],
+    letters: Collection[str],
+    finished: Collection[str],
+) -> Iterator[str]:
+    """Checks a drained queue with `order=key`, whose dead letters have been redriven.
+
+    All but `jobs` hold event IDs. `finished` are the jobs of earlier checks, and `handled` is the
+    work since then, in order.
+    """
+    first = {job: rank for rank, job in reversed(list(enumerate(handled)))}
+    redriven = set(letters)
+    new = [it for it in jobs if it.event.id not in finished]
+    yield from violation("jobs were never handled", (it for it in new if it.event.id not in first))
+    yield from violation(
+        "acknowledged jobs were delivered again", (it for it in first if it in finished and it not in redriven)
+    )
+    yield from violation("dead letters exceed their rejections", Counter(letters) - Counter(rejected))
+    previous: dict[tuple[int, str], int] = defaultdict(int)
+    overtaking = []
+    for it in new:
+        # A rejection releases its key, even if a restore then loses the dead letter.
+        if it.event.id in first and it.event.id not in rejected:
+            key = it.position.partition, it.event.key
+            if first[it.event.id] < previous[key]:
+                overtaking.append(it)
+            previous[key] = first[it.event.id]
+    yield from violation("jobs overtook an earlier one with their key", overtaking)

@@ -1,0 +1,101 @@
+"""A keyed queue of shipments. A Rust worker competes with an HTTP worker that also retries and rejects."""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping
+
+from .clients import Cluster, to_record
+from .feature import UNFINISHED, Feature, Logs
+from .ledger import Event, check_queue, violation
+from .monitoring import Metrics
+
+ACTION_WEIGHTS = {"acknowledge": 6, "retry": 1, "reject": 2}
+# Only a rejection makes a dead letter, however often a job's workers are lost.
+QUEUE_SETTINGS = ("--order=key", "--lock=5s", "--max-deliveries=1000", "--backoff=100ms", "--backoff-max=1s")
+
+
+class Shipping(Feature):
+    name = "shipping"
+    permissions = ("consume queue shipping", "consume topic shipments")
+
+    def __init__(self, cluster: Cluster, seed: int):
+        super().__init__(cluster, seed)
+        # Both workers append a job before they acknowledge it, so the file has the order of their work.
+        self.history = cluster.folder / "shipping.out"
+        self.verified_bytes = self.backed_up_bytes = 0
+        self.rejected: set[str] = set()
+        self.finished: set[str] = set()
+        self.letters = self.new_letters = 0
+        # Letters that came from a backup, and that the restored queue does not count.
+        self.uncounted_letters = 0
+        # Letters that a restore brought back without their jobs, which committed after its cut.
+        self.orphans: set[Event] = set()
+        self.is_just_restored = False
+
+    def create(self) -> None:
+        self.operator.run("queue", "create", "shipping", "--topic=shipments", *QUEUE_SETTINGS)
+
+    def work(self) -> None:
+        receipts = defaultdict(list)
+        for message in self.client.http("POST", "/v1/queues/shipping/receive?max=20&wait=1s&decode=false")["messages"]:
+            job = to_record(message).event.id
+            (action,) = self.random.choices(list(ACTION_WEIGHTS), list(ACTION_WEIGHTS.values()))
+            if job in self.rejected or action == "acknowledge":
+                action = "acknowledge"
+                with self.history.open("a") as file:
+                    file.write(f"id={job}\n")
+            elif action == "reject":
+                self.rejected.add(job)
+            receipts[action].append(message["receipt"])
+        if receipts:
+            self.client.http("POST", "/v1/queues/shipping/acknowledge", receipts)
+
+    def workers(self) -> Mapping[str, Callable[[], None]]:
+        return {"HTTP": self.work}
+
+    def processes(self) -> Mapping[str, Callable[[], list[str]]]:
+        return {"shipping": lambda: self.client.command("consume", "--queue=shipping", "--follow", "-f", r"%h\n")}
+
+    def unfinished(self) -> Iterable[str]:
+        counts = self.queue_counts("shipping")
+        if any(counts[it] != 0 for it in UNFINISHED):
+            yield f"the queue is not drained: { {it: counts[it] for it in ('state', *UNFINISHED)} }"
+
+    def catch_up(self) -> None:
+        result = self.operator.query("queue", "redrive", "shipping")
+        if result["missing"] + result["lost"] > len(self.orphans):
+            self.violations.append(f"dead letters cannot be redriven: {result}")
+
+    def verify(self, logs: Logs) -> Iterable[str]:
+        jobs, letters = logs.read("shipments"), logs.read("shipping.dead-letter")
+        history = self.history.read_text()
+        handled = [it.removeprefix("id=") for it in history[self.verified_bytes :].split()]
+        if self.is_just_restored and self.orphans:
+            # That round redrives all letters, and an orphan reopens the job that has taken its offset.
+            handled = [it for it in handled if it not in self.finished]
+        self.is_just_restored = False
+        yield from check_queue(jobs, handled, self.rejected, [it.event.id for it in letters], self.finished)
+        originals = {it.event for it in jobs}
+        yield from violation("dead letters match no job", {it.event for it in letters} - originals - self.orphans)
+        self.verified_bytes, self.finished = len(history), {it.id for it in originals}
+        self.new_letters, self.letters = len(letters) - self.letters, len(letters)
+
+    def figures(self, metrics: Metrics) -> Iterable[str]:
+        return self.compare_queue(metrics, "shipping", dead_lettered=self.letters - self.uncounted_letters)
+
+    def alerts(self) -> Mapping[str, bool]:
+        return {"HighwaterDeadLetters": True} if self.new_letters else {}
+
+    def on_backup(self) -> None:
+        self.backed_up_bytes = self.history.read_bytes().rfind(b"\n") + 1
+
+    def on_restore(self, backup_started_at: float) -> None:
+        jobs, letters = self.operator.read("shipments"), self.operator.read("shipping.dead-letter")
+        self.letters = len(letters)
+        self.uncounted_letters = self.letters - self.queue_counts("shipping")["dead_lettered"]
+        self.orphans |= {it.event for it in letters} - {it.event for it in jobs}
+        self.is_just_restored = True
+        # Work has to be repeated if it came after the backup, or if its job did.
+        restored = {f"id={it.event.id}" for it in jobs}
+        lines = self.history.read_text()[self.verified_bytes : self.backed_up_bytes].split()
+        self.history.write_text("".join(f"{it}\n" for it in lines if it in restored))
+        self.verified_bytes = 0

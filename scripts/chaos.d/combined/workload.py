@@ -1,0 +1,258 @@
+"""Runs all features together, and checks them at quiet points."""
+
+import json
+import re
+import sys
+import time
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from .billing import Billing
+from .clicks import Clicks
+from .clients import Client, Cluster, Port, RequestFailed, request
+from .feature import Feature, Logs
+from .fees import Fees
+from .ledger import EXAMPLES_MAX, compare, violation
+from .monitoring import Metrics, firing_alerts
+from .orders import Orders
+from .partner import Partner
+from .profiles import Profiles
+from .reports import Reports
+from .schedules import Reminders, Renewals
+from .shipping import Shipping
+from .tasks import Process, Task
+
+POLL_INTERVAL_S = 0.25
+CLI_EXIT_UNHEALTHY = 10
+# Depends on the machine's disk, not on the ledger.
+IGNORED_ALERTS = {"HighwaterDiskFullSoon"}
+
+
+class Workload:
+    """Its public methods are the commands of `workload` in `combined-load.sh`."""
+
+    def __init__(self, cluster: Cluster, promtool: Path, seed: int, rate: int, deadline_s: int):
+        self.cluster = cluster
+        self.promtool = promtool
+        self.deadline_s = deadline_s
+        self.operator = Client(cluster, "operator")
+        # A feature comes after those whose output it uses.
+        self.features: list[Feature] = [
+            Orders(cluster, seed, rate),
+            Billing(cluster, seed),
+            Fees(cluster, seed),
+            Shipping(cluster, seed),
+            Reminders(cluster, seed),
+            Renewals(cluster, seed),
+            Profiles(cluster, seed),
+            Clicks(cluster, seed),
+            Reports(cluster, seed),
+            Partner(cluster, seed),
+        ]
+        self.producers: list[Task] = []
+        self.workers: list[Task] = []
+        self.processes: list[Process] = []
+        for it in self.features:
+            self.producers += (Task(f"{it.name} ({name})", call, 1) for name, call in it.producers().items())
+            self.workers += (Task(f"{it.name} ({name})", call, 0) for name, call in it.workers().items())
+            self.processes += (Process(name, command, cluster.folder) for name, command in it.processes().items())
+        self.tasks = [*self.producers, *self.workers, *self.processes]
+        # The scrape from the start of the round, with which alerts compare.
+        self.baseline = Metrics({})
+        self.backup_started_at = 0.0
+        self.expects_denials = False
+        self.violation_count = 0
+
+    def set_nodes(self, *nodes: str) -> None:
+        """Takes each node as ID:HOST:PORT."""
+        self.cluster.nodes = {int(node): (host, int(port)) for node, host, port in (it.split(":") for it in nodes)}
+
+    def create(self) -> None:
+        self._add_users()
+        for it in self.features:
+            it.create()
+        self.baseline = self._scrape()
+
+    def resume(self) -> None:
+        for it in self.features:
+            self._retry(it.name, it.on_resume)
+        self._start()
+
+    def stop(self) -> None:
+        self._stop(self.tasks)
+        for it in self.features:
+            it.client.disconnect()
+
+    def operate(self, name: str) -> None:
+        operations = [it.operations()[name] for it in self.features if name in it.operations()]
+        assert operations, f"no feature has the operation {name}"
+        for operation in operations:
+            operation()
+
+    def kill_workers(self) -> None:
+        for it in self.processes:
+            it.killing.set()
+
+    def backup_started(self) -> None:
+        self.backup_started_at = time.monotonic()
+
+    def backup_finished(self) -> None:
+        for it in self.features:
+            it.on_backup()
+
+    def restored(self) -> None:
+        self._add_users()
+        for it in self.features:
+            self._retry(it.name, partial(it.on_restore, self.backup_started_at))
+        self.baseline = self._scrape()
+        self._start()
+
+    def expect_progress(self) -> None:
+        """Waits until every client has succeeded again, so that no check passes for lack of load."""
+        now = time.monotonic()
+        self._until(
+            "clients",
+            lambda: (
+                f"{it.name} makes no progress; its last error: {it.last_error}"
+                for it in self.producers + self.workers
+                if it.succeeded_at < now
+            ),
+        )
+
+    def excuse_denials(self) -> None:
+        """Accepts denials in this round, because a step revokes a permission."""
+        self.expects_denials = True
+
+    def expect_problem(self, node: str, word: str, alert: str) -> None:
+        """Waits until health names `node` in a problem with `word`, and `alert` fires for that node alone."""
+
+        def differences() -> Iterable[str]:
+            health = self._health()
+            if not any(word in it and re.search(rf"\bnode {node}\b", it) for it in health["problems"]):
+                yield f"health does not report the {word} of node {node}: {json.dumps(health)}"
+                return
+            firing = [it for it in self._alerts(self._scrape()) if it["alertname"] == alert]
+            yield from compare(f"the list of nodes with {alert}", [it.get("instance") for it in firing], [node])
+
+        self._until("monitoring", differences)
+
+    def check(self) -> None:
+        """Brings about a quiet point, and exits if it or the round before it had a violation."""
+        self.expect_progress()
+        started_at = time.monotonic()
+        self._stop(self.producers)
+        self._check_denials()
+        for it in self.features:
+            if self._until(it.name, it.unfinished):
+                self._retry(it.name, it.catch_up)
+                self._until(it.name, it.unfinished)
+        logs = Logs(self.operator)
+        for it in self.features:
+            self._verify(it, logs)
+        if not self.violation_count:
+            self._until("monitoring", self._compare_monitoring)
+        if self.violation_count:
+            self._save_evidence(logs)
+            sys.exit(1)
+        orders, letters = (len(logs.read(it)) for it in ("orders", "shipping.dead-letter"))
+        took_s = time.monotonic() - started_at
+        print(
+            f"  the ledger agrees: {orders} orders, {letters} dead letters (checked in {took_s:.0f} s)", file=sys.stderr
+        )
+
+    def _check_denials(self) -> None:
+        for it in self.tasks:
+            if not self.expects_denials:
+                self._report("clients", violation("permitted requests were denied", it.denials))
+            it.denials.clear()
+        self.expects_denials = False
+
+    def _verify(self, feature: Feature, logs: Logs) -> None:
+        self._retry(feature.name, lambda: self._report(feature.name, feature.verify(logs)))
+        self._report(feature.name, feature.violations[:EXAMPLES_MAX])
+
+    def _save_evidence(self, logs: Logs) -> None:
+        for it in self.features:
+            (self.cluster.folder / f"{it.name}.ledger").write_text(
+                "".join(f"{w!r}\n" for w in it.ledger.writes.values())
+            )
+        for topic, log in logs.topics.items():
+            (self.cluster.folder / f"{topic}.records").write_text("".join(f"{it} {it.event.key}\n" for it in log))
+
+    def _compare_monitoring(self) -> list[str]:
+        metrics, nodes = self._scrape(), len(self.cluster.nodes)
+        found = list(violation("health reports problems", self._health()["problems"]))
+        for series in "highwater_nodes", "highwater_nodes_alive":
+            found += compare(series, metrics.values(series), [nodes] * nodes)
+        expected = dict.fromkeys(IGNORED_ALERTS, False)
+        for feature in self.features:
+            found += feature.figures(metrics)
+            expected.update(feature.alerts())
+        firing = self._alerts(metrics)
+        names = {it["alertname"] for it in firing}
+        found += violation("alerts fire without cause", (it for it in firing if it["alertname"] not in expected))
+        found += violation(
+            "alerts do not fire", (it for it, required in expected.items() if required and it not in names)
+        )
+        if not found:
+            self.baseline = metrics
+        return found
+
+    def _add_users(self) -> None:
+        for it in self.features:
+            self.operator.run("user", "add", it.name, *(f"--may={permission}" for permission in it.permissions))
+            it.client.key_file.write_text(self.operator.query("user", "key", "add", it.name)["key"])
+
+    def _start(self) -> None:
+        for it in self.tasks:
+            if not it.thread.is_alive():
+                it.start()
+        self.expect_progress()
+
+    def _stop(self, tasks: Sequence[Task]) -> None:
+        for it in tasks:
+            it.stop()
+        if not self._until("clients", lambda: (f"{it.name} hangs" for it in tasks if it.thread.is_alive())):
+            sys.exit(1)
+
+    def _health(self) -> Any:
+        return self.operator.query("cluster", "health", exit_codes=(0, CLI_EXIT_UNHEALTHY))
+
+    def _scrape(self) -> Metrics:
+        addresses = self.cluster.addresses(Port.METRICS)
+        return Metrics({node: request(it, "GET", "/metrics", None, {}) for node, it in addresses.items()})
+
+    def _alerts(self, metrics: Metrics) -> list[dict[str, str]]:
+        return firing_alerts(self.promtool, self.cluster.folder, self.baseline, metrics)
+
+    def _report(self, source: str, violations: Iterable[str]) -> None:
+        """The round continues, so that its quiet point can show what a violation did to the data."""
+        for it in violations:
+            print(f"  VIOLATION {source}: {it}", file=sys.stderr)
+            self.violation_count += 1
+
+    def _retry(self, source: str, call: Callable[[], None]) -> None:
+        def attempt() -> Iterable[str]:
+            call()
+            return ()
+
+        self._until(source, attempt)
+
+    def _until(self, source: str, differences: Callable[[], Iterable[str]]) -> bool:
+        """Polls until there are no differences. Reports those left at the deadline, and returns false."""
+        started_at = time.monotonic()
+        while True:
+            for it in self.tasks:
+                if it.has_crashed:
+                    sys.exit(f"the client {it.name} crashed")
+            try:
+                found = list(differences())
+            except RequestFailed as error:
+                found = [str(error)]
+            waited_s = time.monotonic() - started_at
+            if not found or waited_s > self.deadline_s:
+                self._report(f"{source}, after {waited_s:.0f} s", found)
+                return not found
+            time.sleep(max(POLL_INTERVAL_S, waited_s / 10))

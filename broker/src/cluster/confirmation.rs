@@ -41,6 +41,9 @@ impl Node {
         if self.inner.deps.clock.monotonic() < expires_at || !self.may_enforce_access() {
             return None;
         }
+        if !self.inner.membership.is_member() {
+            return Some(self.inner.membership.waiting_reason());
+        }
         let period = match expires_at.is_zero() {
             true => "since it started".to_owned(),
             false => format!("for {:?} (auth.metadata_age_ms_max)", confirmation.policy.age_max),
@@ -61,8 +64,8 @@ impl Node {
             true
         } else if confirmation.expires_at().is_zero() {
             // Not confirmed since startup: authorization may have been enabled while the node was
-            // down, or in the part of the log that it has not replayed yet.
-            view.nodes.len() == 1 || (has_internal_tls && self.inner.membership.is_member())
+            // down, in the part of the log that it has not replayed yet, or before it joins.
+            view.nodes.len() == 1 || has_internal_tls
         } else {
             has_internal_tls && view.access.acls.has_administrator()
         }

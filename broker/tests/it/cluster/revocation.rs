@@ -99,6 +99,22 @@ async fn node_that_missed_enabling_auth_rejects_anonymous_clients() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_with_an_empty_directory_accepts_no_login_before_it_has_joined() {
+    let mut rig = TestCluster::start(|_| {}).await;
+    let ada = rig.enable_auth("ada").await;
+    rig.nodes.stop(2).await;
+    rig.nodes.wipe(2);
+    (0..3).for_each(|index| rig.set_reachable(index, false));
+    rig.nodes.run(2).await;
+    // A login that succeeded now would leave its connection anonymous.
+    let login = kafka_login(rig.nodes.broker(2).kafka_addr().unwrap(), &ada).await;
+    assert_eq!(login.err(), Some(Outcome::Unavailable));
+    let anonymous = rig.access(2).get_auth(v1::GetAuthRequest {}).await;
+    assert_eq!(anonymous.unwrap_err().code(), Code::Unavailable);
+    rig.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cluster_without_users_serves_without_a_metadata_majority() {
     let mut rig = TestCluster::start(|_| {}).await;
     let index = create_unreplicated(&mut rig).await;

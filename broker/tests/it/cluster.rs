@@ -22,6 +22,7 @@ mod health;
 mod jepsen;
 mod kafka_transactions;
 mod large_events;
+mod leader_balance;
 mod leader_epochs;
 mod logging;
 mod malformed_http2;

@@ -338,10 +338,21 @@ impl Log {
     /// returns an error and changes nothing.
     pub fn reserve(&mut self, bytes: u64, entries: usize) -> Result<(), StorageError> {
         self.check_not_interrupted()?;
-        let frames = bytes + entries as u64 * frame_bytes(0) + entries as u64 * 8;
-        let end = (self.active.position + frames).min(segment::capacity(&self.options));
-        segment::reserve(&*self.active.file, end, &self.options)
+        segment::reserve(&*self.active.file, self.end_after(bytes, entries), &self.options)
             .io_context("allocate space in", &self.active.segment.path)
+    }
+
+    /// Like [`Self::reserve`], but allocates nothing for later appends. For a nearly full disk.
+    pub fn reserve_exact(&mut self, bytes: u64, entries: usize) -> Result<(), StorageError> {
+        self.check_not_interrupted()?;
+        let end = self.end_after(bytes, entries);
+        self.active.file.allocate(end).io_context("allocate space in", &self.active.segment.path)
+    }
+
+    /// Returns the active segment's greatest possible size after these appends.
+    fn end_after(&self, bytes: u64, entries: usize) -> u64 {
+        let frames = bytes + entries as u64 * frame_bytes(0) + entries as u64 * 8;
+        (self.active.position + frames).min(segment::capacity(&self.options))
     }
 
     /// Returns whether appending `payload_len` bytes would start a new segment.

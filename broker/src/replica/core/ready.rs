@@ -309,7 +309,11 @@ impl Core {
         if self.log.will_roll(needed) {
             self.roll(effects)?;
         }
-        self.log.reserve(bytes, entries)
+        match self.reserve.is_intact() {
+            true => self.log.reserve(bytes, entries),
+            // The usual preallocation of a few logs would use up the whole reserve.
+            false => self.log.reserve_exact(bytes, entries),
+        }
     }
 
     fn append_one(&mut self, entry: &Entry, parsed: &ParsedEntry) -> Result<(), StorageError> {

@@ -81,6 +81,10 @@ pub(crate) struct Restore {
     /// Do not restore the schema registry.
     #[arg(long)]
     pub(crate) skip_schemas: bool,
+    /// Also restore into existing topics that have never had a record, as after applying an export.
+    /// Their saved queues are created again.
+    #[arg(long, conflicts_with = "only_schedules")]
+    pub(crate) into_empty: bool,
     /// Restore only the schedules, into topics that already exist.
     #[arg(long, conflicts_with_all = ["config", "skip_groups", "skip_queues", "skip_schemas", "skip_damaged"])]
     pub(crate) only_schedules: bool,

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_client::{Admin, CommittedOffset, NewTopic, Start};
+use highwater_client::{Admin, CommittedOffset, NewTopic};
 use serde::Serialize;
 
 use self::plan::{Job, Plan, Progress};
@@ -111,6 +111,12 @@ impl Restorer<'_> {
             match job.progress {
                 Progress::New => {}
                 Progress::Finished => continue,
+                Progress::Empty => {
+                    // Before the marker, after which a queue would count as already restored.
+                    self.delete_unused_queues(job).await?;
+                    self.apply_settings(job, &config).await?;
+                    continue;
+                }
                 // An earlier version suspended fewer settings.
                 Progress::Partial(_) => {
                     self.apply_settings(job, &config).await?;
@@ -134,13 +140,10 @@ impl Restorer<'_> {
     /// Deletes the topics that this command created, unless a producer has already written to them.
     async fn delete_empty_topics(&self, jobs: &[Job]) {
         for job in jobs.iter().filter(|job| job.progress == Progress::New) {
-            let (name, id) = (&job.topic.name, &job.topic_id);
+            let name = &job.topic.name;
             let delete = async {
-                for partition in 0..job.new_topic().partitions {
-                    let end = self.admin.fetch_batches_by_id(name, id, partition, Start::Latest, 1);
-                    if end.await?.high_watermark > 0 {
-                        return Ok(false);
-                    }
+                if !self.is_empty(job).await? {
+                    return Ok(false);
                 }
                 self.admin.delete_topic(name).await.map(|_| true)
             };
@@ -233,7 +236,7 @@ fn show(
         run: job.topic.run,
         records: job.topic.copy.records(),
         schedules: NonZeroU64::new(job.topic.copy.schedule_count()),
-        resumed: job.progress != Progress::New,
+        resumed: !matches!(job.progress, Progress::New | Progress::Empty),
         held_back: &job.held_back,
     });
     let queues = plan.jobs.iter().flat_map(|job| &job.topic.queues);

@@ -147,6 +147,8 @@ fn dry_run_detects_an_id_that_the_cluster_has_used_and_deleted() {
 fn backup_is_restored_after_an_export_was_applied() {
     let cluster = start();
     let path = &backup_path(&cluster);
+    cluster.run_ok(&["queue", "create", "jobs", "--topic", "orders"]);
+    cluster.run_ok(&["consume", "--queue", "jobs", "-n", "1"]);
     // It is exported first, although it has the highest ID.
     register(&cluster, "bills-value", ORDER_BROKEN, &[]);
     cluster.run_ok(&["backup", "create", path]);
@@ -156,7 +158,11 @@ fn backup_is_restored_after_an_export_was_applied() {
     target.run_ok(&["apply", &write(&target, "export.yaml", &export)]);
     assert_eq!(target.run_ok(&["export"]), export);
     register(&target, "new", "\"int\"", &["--type", "avro"]);
-    target.run_ok(&["backup", "restore", path]);
+    assert_exit(&target.cli(&["backup", "restore", path]), 1, "--into-empty");
+    let restore = ["backup", "restore", path, "--into-empty"];
+    target.run_ok(&restore);
+    assert_exit(&target.cli(&restore), 1, "has had records");
+    assert_eq!(target.run_ok(&["consume", "--queue", "jobs"]), "");
     assert_eq!(target.run_ok(&["consume", "orders", "--decode"]), DECODED);
     assert_eq!(versions(&target, "orders-value"), versions(&cluster, "orders-value"));
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt};
-use highwater_client::{NewTopic, NodeState, TopicListing, reason};
+use highwater_client::{AdminError, Isolation, NewTopic, NodeState, Start, TopicListing, reason};
 
 use super::Restorer;
 use super::partition::{self, Contents, Target};
@@ -49,6 +49,8 @@ pub(super) struct Job {
 #[derive(PartialEq, Eq)]
 pub(super) enum Progress {
     New,
+    /// It was created otherwise, and has never had a record.
+    Empty,
     /// Each partition matches the backup up to the end offset listed here.
     Partial(Vec<i64>),
     Finished,
@@ -122,6 +124,7 @@ impl Restorer<'_> {
         self.check_settings(&mut plan).await?;
         self.check_groups(&plan).await?;
         self.check_queues(&plan).await?;
+        self.check_other_queues(&plan).await?;
         self.check_schedules(&plan.topics_with_schedules()).await?;
         Ok(plan)
     }
@@ -162,7 +165,8 @@ impl Restorer<'_> {
             .hint("restore the other topics with --skip-damaged, or an earlier run with --run"))
     }
 
-    /// Accepts an existing topic only if an earlier attempt at this restore created it.
+    /// Accepts an existing topic only if an earlier attempt at this restore created it, or with
+    /// `--into-empty` if it is empty.
     async fn check_existing_topics(&self, plan: &mut Plan) -> Result<(), Failure> {
         let listed =
             self.session.with_timeout("listing topics", self.admin.list_topics_at_leader());
@@ -207,15 +211,49 @@ impl Restorer<'_> {
             let job = &mut plan.jobs[index];
             if was_finishing && has_same_partitions && self.is_finished(job).await? {
                 job.progress = Progress::Finished;
-            } else {
+            } else if !self.arguments.into_empty {
                 conflicts.push(format!("topic '{}' already exists", job.topic.name));
+            } else if !has_same_partitions {
+                conflicts.push(format!(
+                    "topic '{}' already exists with another number of partitions",
+                    job.topic.name
+                ));
+            } else if self.session.with_timeout("checking for records", self.is_empty(job)).await? {
+                job.progress = Progress::Empty;
+            } else {
+                conflicts
+                    .push(format!("topic '{}' already exists and has had records", job.topic.name));
             }
         }
         if conflicts.is_empty() {
-            Ok(())
-        } else {
-            Err(Failure::error(conflicts.join("; ")).hint(EXISTS_HINT))
+            return Ok(());
         }
+        let failure = Failure::error(conflicts.join("; ")).hint(EXISTS_HINT);
+        Err(match self.arguments.into_empty {
+            true => failure,
+            false => {
+                failure.and_hint("if it has never had a record, as after 'apply', add --into-empty")
+            }
+        })
+    }
+
+    /// Whether a job's existing topic has never had a record.
+    pub(super) async fn is_empty(&self, job: &Job) -> Result<bool, AdminError> {
+        let (name, id) = (&job.topic.name, &job.topic_id);
+        for partition in 0..job.new_topic().partitions {
+            let end = self.admin.fetch_batches_with_isolation(
+                name,
+                id,
+                partition,
+                Start::Latest,
+                1,
+                Isolation::Uncommitted,
+            );
+            if end.await?.high_watermark > 0 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     async fn restored_ends(&self, job: &Job) -> Result<Vec<i64>, Failure> {

@@ -8,7 +8,7 @@ use crate::backup::manifest::SavedProgress;
 use crate::commands::backup::warn;
 
 pub(super) const PAUSED: &str = "paused";
-const RETENTION: &str = "retention";
+pub(super) const RETENTION: &str = "retention";
 const DEAD_LETTER_TOPIC: &str = "dead_letter_topic";
 /// The settings while a queue is restored: it delivers nothing, deletes nothing, and has room for
 /// every unfinished message.

@@ -6,8 +6,8 @@ use highwater_client::queue::{MessageSelection, NewQueue, Queue};
 use highwater_client::{Admin, Start, reason};
 
 use super::Restorer;
-use super::plan::{Job, Plan};
-use super::queue_settings::{self, PAUSED};
+use super::plan::{Job, Plan, Progress};
+use super::queue_settings::{self, PAUSED, RETENTION};
 use super::select::SelectedQueue;
 use super::settings::Config;
 use crate::commands::queue::{
@@ -73,6 +73,29 @@ impl Restorer<'_> {
         Ok(())
     }
 
+    /// Fails if an empty topic has a queue that the restore does not replace, and that would delete
+    /// records while the topic is filled.
+    pub(super) async fn check_other_queues(&self, plan: &Plan) -> Result<(), Failure> {
+        let empty = || plan.jobs.iter().filter(|job| job.progress == Progress::Empty);
+        if empty().next().is_none() {
+            return Ok(());
+        }
+        for (name, queue) in self.existing_queues().await? {
+            let deletes = queue.settings.get(RETENTION).is_some_and(|it| it == "acknowledged");
+            let stays = |job: &Job| {
+                job.topic_id == queue.topic_id && job.topic.queues.iter().all(|it| it.name != name)
+            };
+            if deletes && empty().any(stays) {
+                let message =
+                    format!("queue '{}' could delete restored records", name.escape_debug());
+                return Err(Failure::error(message).hint(
+                    "delete it, or set its retention to 'topic' until the restore has finished",
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the saved configurations of the share groups that have none in the cluster. The
     /// others keep theirs, which also applies to topics that are not restored.
     async fn missing_share_groups<'a>(
@@ -88,6 +111,18 @@ impl Restorer<'_> {
     pub(super) async fn existing_queues(&self) -> Result<BTreeMap<String, Queue>, Failure> {
         let queues = definitions_if_supported(self.session, &self.admin).await?;
         Ok(queues.into_iter().map(|queue| (queue.name.clone(), queue)).collect())
+    }
+
+    /// Deletes the saved queues of an empty topic, so that they are created with their progress.
+    pub(super) async fn delete_unused_queues(&self, job: &Job) -> Result<(), Failure> {
+        for SelectedQueue { name, .. } in &job.topic.queues {
+            let context = format!("replacing queue '{}'", name.escape_debug());
+            match self.session.with_timeout(&context, self.admin.delete_queue(name)).await {
+                Err(failure) if failure.has_reason(reason::UNKNOWN_QUEUE) => {}
+                deleted => deleted?,
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn restore_queues(&self, plan: &Plan) -> Result<(), Failure> {

@@ -55,6 +55,7 @@ mod registry;
 mod repair;
 mod replacement;
 mod replication;
+mod rollback_timer;
 mod saved_message;
 mod search;
 mod shared_view;
@@ -70,7 +71,6 @@ pub use balance::PlannedMove;
 pub use bootstrap::FEATURE_LEVEL;
 pub(crate) use commands::{check_partitions, command, require_level};
 pub(crate) use confirmation_state::ConfirmationPolicy;
-pub(crate) use finalization::FINALIZE_AFTER_MS;
 pub(crate) use group_config::GroupConfig;
 pub(crate) use in_sync::ReplicaStates;
 pub(crate) use metadata::{removed_message, was_removed};
@@ -89,6 +89,7 @@ pub use registry::{Lease, Registry, Service, ServiceInstances};
 pub(crate) use replication::{
     CONCURRENT_PROPOSALS_MAX, FAULT_TOLERANT_REPLICAS, ReassignError, ReplicaSet,
 };
+pub(crate) use rollback_timer::FINALIZE_AFTER_MS;
 pub(crate) use shared_view::SharedView;
 pub(crate) use throttle::{RATE_KEYS, ReplicationRates};
 pub use view::{ClusterView, NodeView, PartitionView, ReadyState, TopicView};

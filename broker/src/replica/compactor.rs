@@ -175,7 +175,9 @@ impl Compactor<'_> {
         let Some(now_ms) = config.cluster_clock.retention_ms() else { return Ok(()) };
         let view = *replica.shared.view.borrow();
         let plan = CompactionPlan::if_due(reader, sealed, &settings, triggers, view, now_ms)?;
-        let Some(plan) = plan else { return Ok(()) };
+        let Some(mut plan) = plan else { return Ok(()) };
+        // `now_ms` lags after a step of the clock, which must not shorten a tombstone's life.
+        plan.tombstones_from_ms = config.cluster_clock.wall_ms();
         let group = replica.shared.group;
         if settings.compact && !config.settings_source.confirms(group, &settings, stopping) {
             return Ok(());
@@ -361,6 +363,8 @@ pub(super) struct CompactionPlan<'a> {
     /// Records below its log start offset are dropped.
     view: ReplicaView,
     now_ms: i64,
+    /// The time from which the tombstones that this pass sees first are retained.
+    tombstones_from_ms: i64,
 }
 
 impl<'a> CompactionPlan<'a> {
@@ -396,7 +400,16 @@ impl<'a> CompactionPlan<'a> {
         // Skip segments that are already compacted and about to leave the log.
         let sealed = &sealed[sealed.partition_point(|segment| segment.end_offset <= end_offset)..];
         let sealed = &sealed[..sealed.iter().take_while(is_eligible).count()];
-        let plan = Self { sealed, settings, end_offset, cleaned_to, next_horizon_ms, view, now_ms };
+        let plan = Self {
+            sealed,
+            settings,
+            end_offset,
+            cleaned_to,
+            next_horizon_ms,
+            view,
+            now_ms,
+            tombstones_from_ms: now_ms,
+        };
 
         let compacted = manifest.iter().flat_map(|manifest| &manifest.segments);
         let segments = compacted
@@ -492,7 +505,7 @@ impl<'a> CompactionPlan<'a> {
             cleaned_to: if settings.compact { cleaned_to } else { 0 },
             end_offset: end.next_offset,
             now_ms: self.now_ms,
-            delete_horizon_ms: self.now_ms.saturating_add(settings.delete_retention_ms),
+            delete_horizon_ms: self.tombstones_from_ms.saturating_add(settings.delete_retention_ms),
             next_horizon_ms: if settings.compact { i64::MAX } else { self.next_horizon_ms },
             awaiting_marker: BTreeSet::new(),
         };

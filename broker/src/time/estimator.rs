@@ -316,11 +316,11 @@ mod tests {
             cluster.run(ROUND);
             assert_eq!(cluster.trusted(0), Some(0));
             // The second jump restarts the wait.
-            for error_ms in [HOUR_MS, 2 * HOUR_MS] {
+            for (error_ms, rounds) in [(HOUR_MS, 3), (2 * HOUR_MS, 5)] {
                 cluster.errors_ms.fill(error_ms);
                 cluster.run(ROUND);
                 assert_eq!(cluster.estimate(0).problem, Some(ClockProblem::Jumped { error_ms }));
-                cluster.run(STEP_DELAY - ROUND);
+                cluster.run(ROUND * rounds);
                 assert_eq!((cluster.trusted(0), cluster.estimate(0).offset_ms), (None, 0));
             }
             cluster.run(ROUND);

@@ -92,7 +92,8 @@ impl Restorer<'_> {
         if level < required {
             let message =
                 format!("the cluster has feature level {level}; a restore requires {required}");
-            return Err(Failure::error(message).hint("upgrade all nodes"));
+            return Err(Failure::error(message)
+                .hint("upgrade all nodes and run 'broker-cli cluster finalize'"));
         }
         let nodes = cluster.nodes.iter().filter(|node| node.state != NodeState::Draining).count();
         let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);

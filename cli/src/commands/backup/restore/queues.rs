@@ -34,7 +34,7 @@ impl Restorer<'_> {
         }
         if !has_queues(session, admin).await? {
             return Err(Failure::error("the cluster's feature level does not include queues")
-                .hint("upgrade all nodes, or add --skip-queues '*'"));
+                .hint("upgrade all nodes and run 'broker-cli cluster finalize', or add --skip-queues '*'"));
         }
         let existing = self.existing_queues().await?;
         let mut names = BTreeSet::new();

@@ -77,7 +77,9 @@ impl Restorer<'_> {
         if cluster.broker.feature_level < FEATURE_LEVEL {
             let message =
                 format!("the backup has schemas, which need feature level {FEATURE_LEVEL}");
-            return Err(Failure::error(message).hint("upgrade all nodes").and_hint(SKIP_HINT));
+            return Err(Failure::error(message)
+                .hint("upgrade all nodes and run 'broker-cli cluster finalize'")
+                .and_hint(SKIP_HINT));
         }
         let import = Import::plan(registry, source, ExistingSettings::Keep).await;
         planned.import = Some(import.map_err(|failure| failure.and_hint(SKIP_HINT))?);

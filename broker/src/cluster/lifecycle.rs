@@ -12,7 +12,7 @@ use highwater_proto::internal::{
     MetadataOutcome, NodeStarted, PeerBatch, PromiseFoundingRequest, ProposeMetadataRequest,
     ProposeMetadataResponse,
 };
-use highwater_storage::{DirLock, DiskReserve, Identity, StorageError};
+use highwater_storage::{DirLock, DiskReserve, StorageError};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{mpsc, watch};
@@ -22,6 +22,7 @@ use super::addresses::AddressBook;
 use super::bootstrap::{self, BootstrapOutcome, Bootstrapper};
 use super::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::fences::Fences;
+use super::identity::{IdentityError, open_identity};
 use super::in_sync::Announcements;
 use super::joined::JoinRecord;
 use super::leadership::Leadership;
@@ -759,56 +760,4 @@ fn engine_config(
         }),
         leader_changed: Arc::new(move |group, node, term| leadership.learn(group, node, term)),
     }
-}
-
-/// An error while loading or storing the node's identity.
-enum IdentityError {
-    Storage(StorageError),
-    Config(String),
-}
-
-impl IdentityError {
-    fn into_start_error(self, failed: &impl Fn(StorageError) -> StartError) -> StartError {
-        match self {
-            Self::Storage(error) => failed(error),
-            Self::Config(why) => StartError::Config { key: "node.id", why },
-        }
-    }
-}
-
-/// Loads or generates the node's identity, and durably increments its boot counter.
-fn open_identity(config: &NodeConfig, deps: &NodeDeps) -> Result<Identity, IdentityError> {
-    let loaded = Identity::load(&*deps.disk, &config.data_dir).map_err(IdentityError::Storage)?;
-    let mut identity = loaded.unwrap_or_else(|| Identity {
-        cluster_id: String::new(),
-        node_id: 0,
-        incarnation: uuid::Uuid::new_v4().to_string(),
-        boot_counter: 0,
-    });
-    let seed_index = config.seeds.iter().position(|seed| *seed == config.internal_advertise);
-    let default_id = match (seed_index, config.seeds.is_empty()) {
-        (Some(seed_index), _) => seed_index as u64 + 1,
-        (None, true) => 1,
-        (None, false) => 0,
-    };
-    if identity.cluster_id.is_empty() {
-        // Not a member yet, so a corrected id or seed list overrides the id from an earlier start.
-        identity.node_id = 0;
-    }
-    if let Some(configured) = config.node_id
-        && identity.node_id != 0
-        && identity.node_id != configured
-    {
-        return Err(IdentityError::Config(format!(
-            "{configured} is configured, but {} is the data directory of node {}; give each node its own directory, or configure the id that the directory belongs to",
-            config.data_dir.display(),
-            identity.node_id
-        )));
-    }
-    if identity.node_id == 0 {
-        identity.node_id = config.node_id.unwrap_or(default_id);
-    }
-    identity.boot_counter += 1;
-    identity.store(&*deps.disk, &config.data_dir).map_err(IdentityError::Storage)?;
-    Ok(identity)
 }

@@ -20,6 +20,7 @@ mod fencing;
 mod finalization;
 mod foreign_clusters;
 pub(crate) mod group_config;
+mod identity;
 mod in_sync;
 mod instances;
 mod joined;

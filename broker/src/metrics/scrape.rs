@@ -1,0 +1,153 @@
+//! The series of the node and its replicas that are read at scrape time.
+
+use highwater_storage::DiskSpace;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+
+use super::{PREFIX, PartitionLabels, ReplicaFigures, ScrapeFigures, gauge_value};
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct FollowerLabels {
+    topic: String,
+    partition: u32,
+    node: u64,
+}
+
+/// Per-replica gauges. They are rebuilt for each scrape, so that a removed replica leaves no stale
+/// series.
+#[derive(Default)]
+struct ReplicaGauges {
+    leader: Family<PartitionLabels, Gauge>,
+    leader_epoch: Family<PartitionLabels, Gauge>,
+    log_start_offset: Family<PartitionLabels, Gauge>,
+    high_watermark: Family<PartitionLabels, Gauge>,
+    log_end_offset: Family<PartitionLabels, Gauge>,
+    log_bytes: Family<PartitionLabels, Gauge>,
+    quarantined: Family<PartitionLabels, Gauge>,
+    follower_lag: Family<FollowerLabels, Gauge>,
+    replicas: Family<PartitionLabels, Gauge>,
+    in_sync: Family<PartitionLabels, Gauge>,
+}
+
+impl ReplicaGauges {
+    fn set(&self, replica: &ReplicaFigures) {
+        let labels = PartitionLabels { topic: replica.topic.clone(), partition: replica.partition };
+        let set = |family: &Family<PartitionLabels, Gauge>, value: i64| {
+            family.get_or_create(&labels).set(value);
+        };
+        set(&self.leader, i64::from(replica.is_leader));
+        set(&self.quarantined, i64::from(replica.is_quarantined));
+        // A replica that could not be opened has no figures, and zero would read as an empty log.
+        if replica.is_quarantined && replica.leader_epoch == 0 && replica.size_bytes == 0 {
+            return;
+        }
+        set(&self.leader_epoch, gauge_value(replica.leader_epoch));
+        set(&self.log_start_offset, gauge_value(replica.log_start_offset));
+        set(&self.high_watermark, gauge_value(replica.high_watermark));
+        set(&self.log_end_offset, gauge_value(replica.log_end_offset));
+        set(&self.log_bytes, gauge_value(replica.size_bytes));
+        if let Some((replicas, in_sync)) = replica.replicas {
+            set(&self.replicas, gauge_value(replicas as u64));
+            set(&self.in_sync, gauge_value(in_sync as u64));
+        }
+        for &(node, entries) in &replica.follower_lag_entries {
+            let labels =
+                FollowerLabels { topic: replica.topic.clone(), partition: replica.partition, node };
+            self.follower_lag.get_or_create(&labels).set(gauge_value(entries));
+        }
+    }
+
+    fn register(self, registry: &mut Registry) {
+        registry.register("partition_leader", "1 if this node leads the partition", self.leader);
+        registry.register(
+            "partition_leader_epoch",
+            "Leader epoch of the partition as this node knows it",
+            self.leader_epoch,
+        );
+        registry.register(
+            "partition_log_start_offset",
+            "First retained offset",
+            self.log_start_offset,
+        );
+        registry.register(
+            "partition_high_watermark",
+            "First offset that is not readable yet",
+            self.high_watermark,
+        );
+        registry.register(
+            "partition_log_end_offset",
+            "Next offset to be assigned",
+            self.log_end_offset,
+        );
+        registry.register(
+            "partition_log_bytes",
+            "Bytes of the partition's segments on this node",
+            self.log_bytes,
+        );
+        registry.register(
+            "partition_quarantined",
+            "1 if the replica found damaged data",
+            self.quarantined,
+        );
+        registry.register(
+            "follower_lag_entries",
+            "Entries a follower still lacks; reported by the leader",
+            self.follower_lag,
+        );
+        registry.register(
+            "partition_replicas",
+            "Replicas of the partition; reported by the leader",
+            self.replicas,
+        );
+        registry.register(
+            "partition_in_sync_replicas",
+            "Live replicas that have every committed entry; reported by the leader",
+            self.in_sync,
+        );
+    }
+}
+
+pub(super) fn scrape_registry(figures: &ScrapeFigures) -> Registry {
+    let mut registry = Registry::with_prefix(PREFIX);
+    let single = |value: i64| {
+        let gauge = Gauge::<i64>::default();
+        gauge.set(value);
+        gauge
+    };
+    let leaders = figures.replicas.iter().filter(|replica| replica.is_leader).count();
+    let count = |n: usize| single(i64::try_from(n).unwrap_or(i64::MAX));
+    registry.register("ready", "1 while the node serves", single(i64::from(figures.ready)));
+    registry.register("nodes", "Nodes of the cluster", single(gauge_value(figures.nodes)));
+    registry.register(
+        "nodes_alive",
+        "Nodes that sent a heartbeat within the election timeout, this one included",
+        single(gauge_value(figures.nodes_alive)),
+    );
+    registry.register(
+        "service_instances",
+        "Instances of services in the registry, as this node knows it",
+        count(figures.service_instances),
+    );
+    registry.register("replicas", "Replicas on this node", count(figures.replicas.len()));
+    registry.register("leaders", "Replicas on this node that lead", count(leaders));
+    if let Some(DiskSpace { free_bytes, total_bytes }) = figures.disk {
+        let (free, total) = (single(gauge_value(free_bytes)), single(gauge_value(total_bytes)));
+        registry.register(
+            "disk_free_bytes",
+            "Free space on the data directory's file system",
+            free,
+        );
+        registry.register("disk_total_bytes", "Size of the data directory's file system", total);
+    }
+    registry.register(
+        "disk_reserve_whole",
+        "0 while the disk is so full that publishing is refused",
+        single(i64::from(!figures.is_disk_full)),
+    );
+    let gauges = ReplicaGauges::default();
+    figures.replicas.iter().for_each(|replica| gauges.set(replica));
+    gauges.register(&mut registry);
+    registry
+}

@@ -8,6 +8,7 @@ use highwater_proto::internal::{
     CallSchemaRegistryRequest, CallSchemaRegistryResponse as Response, FollowSchemas,
 };
 
+use super::errors::not_permitted;
 use super::{SCHEMAS_TOPIC, Schemas};
 use crate::cluster::peer::PeerError;
 use crate::coordinator::{self, Location, StoredRecord};
@@ -158,6 +159,10 @@ fn from_peer(error: PeerError) -> BrokerError {
     match (SchemaErrorKind::from_reason(&reason), &*reason) {
         (Some(kind), _) => kind.error(message),
         (None, "NOT_COORDINATOR") => BrokerError::NotCoordinator { leader: None },
+        // This node has validated the request, so only its kind can be unknown.
+        (None, "INVALID_ARGUMENT") => {
+            not_permitted("the registry's leader is too old for this request; upgrade all nodes")
+        }
         (None, "DISK_FULL") => BrokerError::DiskFull,
         (None, "NOT_READY") => unavailable(&"its leader is changing or not ready"),
         (None, _) => unavailable(&message),

@@ -14,9 +14,7 @@ use crate::failure::{Exit, Failure};
 use crate::manifest::{Manifest, ReferenceEntry, SubjectEntry, VersionEntry, matches_any};
 use crate::output::count;
 use crate::schema::import_plan::is_same;
-use crate::schema::{
-    IDS_SKIPPED_AFTER_COPY, REGISTRY, Slot, Snapshot, change_to, is_same_metadata,
-};
+use crate::schema::{REGISTRY, Slot, Snapshot, change_to, is_same_metadata};
 use crate::shell::printable;
 
 /// The registration of one version.
@@ -30,7 +28,7 @@ pub(crate) struct Registration {
     pub(crate) level: Option<(Compatibility, Settings)>,
     /// Present if the version keeps the ID that its entry states.
     pub(crate) kept_id: Option<KeptId>,
-    /// The highest ID to reserve first, so that no other schema takes one that a later step keeps.
+    /// The highest ID that any step keeps. It is reserved first, so that no other schema takes one.
     pub(crate) reserved_id: Option<i32>,
 }
 
@@ -175,7 +173,7 @@ impl<'a> Planner<'a> {
         let mut registrations: Vec<_> = registrations.collect();
         let highest = registrations.iter().filter_map(|it| Some(it.kept_id?.id)).max();
         if let Some(first) = registrations.first_mut() {
-            first.reserved_id = highest.map(|id| id.saturating_add(IDS_SKIPPED_AFTER_COPY));
+            first.reserved_id = highest;
         }
     }
 

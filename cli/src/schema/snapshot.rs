@@ -14,7 +14,18 @@ pub(crate) const REGISTRY: &str = "";
 
 /// The IDs that a registry skips when it is rebuilt from a backup or an export. The original may
 /// have assigned them later, and clients cache them.
-pub(crate) const IDS_SKIPPED_AFTER_COPY: i32 = 100_000;
+const IDS_SKIPPED_AFTER_COPY: i32 = 100_000;
+/// Brokers continue above this ID once they have used the highest (ADR 64).
+const OVERFLOW_START: i32 = 1 << 30;
+
+/// Raises `ids` above those that a registry with these counters has assigned, or assigns next.
+pub(crate) fn skip_later_ids(ids: &mut UsedIds, highest: i32, overflow: i32) {
+    ids.highest = ids.highest.max(highest.saturating_add(IDS_SKIPPED_AFTER_COPY));
+    if ids.highest == i32::MAX {
+        let skipped = overflow.max(OVERFLOW_START).saturating_add(IDS_SKIPPED_AFTER_COPY);
+        ids.overflow = ids.overflow.max(skipped);
+    }
+}
 
 /// A subject and a version number.
 pub(crate) type Slot = (String, i32);
@@ -219,4 +230,18 @@ pub(crate) fn is_same_metadata(a: &Definition, b: &Definition) -> bool {
         Some(members)
     };
     a.metadata == b.metadata || members(a).is_some_and(|it| Some(it) == members(b))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skipped_ids_continue_past_the_highest() {
+        let mut ids = UsedIds::default();
+        skip_later_ids(&mut ids, 7, 0);
+        assert_eq!((ids.highest, ids.overflow), (100_007, 0));
+        skip_later_ids(&mut ids, i32::MAX - 1, 0);
+        assert_eq!((ids.highest, ids.overflow), (i32::MAX, OVERFLOW_START + 100_000));
+    }
 }

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::manifest::Manifest;
 use crate::output::notice;
 use crate::plan::{Registration, Step};
-use crate::schema::{REGISTRY, Snapshot, change_to};
+use crate::schema::{REGISTRY, Snapshot, change_to, skip_later_ids};
 
 pub(super) async fn plan(
     schemas: &Schemas,
@@ -56,7 +56,7 @@ pub(super) async fn register(
 ) -> Result<(), Failure> {
     if let Some(id) = reserved_id {
         let mut ids = UsedIds::default();
-        ids.highest = *id;
+        skip_later_ids(&mut ids, *id, 0);
         reserve_ids(schemas, &ids).await?;
     }
     if let Some(kept) = kept_id {

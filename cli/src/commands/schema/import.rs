@@ -204,7 +204,10 @@ impl Import {
 /// Reserves IDs, or warns if the caller or the broker cannot.
 pub(crate) async fn reserve_ids(schemas: &Schemas, ids: &UsedIds) -> Result<(), Failure> {
     match schemas.reserve_ids(ids).await {
-        Err(error) if read::is_denied_or_unsupported(&error) => {
+        Err(error)
+            if read::is_denied_or_unsupported(&error)
+                || error.reason() == reason::SCHEMA_OPERATION_NOT_PERMITTED =>
+        {
             notice(&format!(
                 "warning: a new schema may get an ID that the original registry used: {error}"
             ));

@@ -16,7 +16,7 @@ use crate::commands::schema::import::Import;
 use crate::commands::schema::read::FEATURE_LEVEL;
 use crate::failure::Failure;
 use crate::schema::import_plan::{ExistingSettings, describe};
-use crate::schema::{IDS_SKIPPED_AFTER_COPY, Slot, Snapshot, slot_of};
+use crate::schema::{Slot, Snapshot, skip_later_ids, slot_of};
 
 const SKIP_HINT: &str = "--skip-schemas restores the records without their schemas";
 
@@ -90,9 +90,7 @@ impl Restorer<'_> {
 /// Adds the IDs that a run's registry has used, or may have used since. The margin also covers the
 /// deleted schemas that runs of earlier releases do not record.
 fn add_used_ids(ids: &mut UsedIds, saved: &Snapshot) {
-    let with_margin = |id: i32| if id == 0 { 0 } else { id.saturating_add(IDS_SKIPPED_AFTER_COPY) };
-    ids.highest = ids.highest.max(with_margin(saved.highest_id()));
-    ids.overflow = ids.overflow.max(with_margin(saved.used_ids.overflow));
+    skip_later_ids(ids, saved.highest_id(), saved.used_ids.overflow);
     ids.removed.extend(saved.used_ids.removed.clone());
 }
 

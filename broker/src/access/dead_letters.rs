@@ -50,6 +50,10 @@ pub(crate) fn update_users(users: &mut DeadLetterUsers, change: Option<&DeadLett
 }
 
 impl DeadLetterFlow<'_> {
+    pub(crate) fn has_owner(&self) -> bool {
+        self.users.owner.as_ref().is_some_and(|owner| !owner.user.is_empty())
+    }
+
     pub(crate) fn authorize(&self, access: &Access) -> Result<(), FlowDenied> {
         if access.state() != AuthState::On {
             return Ok(());

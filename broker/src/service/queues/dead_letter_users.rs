@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_proto::internal::DeadLetterUsers;
+use highwater_proto::v1::AuthState;
 
 use crate::access::dead_letters::DEAD_LETTER_USERS_LEVEL;
 use crate::access::rights::Operation;
@@ -11,6 +12,9 @@ use crate::service::Service;
 
 /// The settings with which a user can make a healthy worker's messages fail.
 const FAILURE_SETTINGS: [&str; 3] = ["lock", "lock_max", "max_deliveries"];
+
+/// The maximum number of queues that a notice names.
+const QUEUES_NAMED_MAX: usize = 20;
 
 /// How a change to a queue or a share group affects its dead letters. Both roles need `consume` on
 /// the queue's topic.
@@ -34,6 +38,31 @@ impl Service {
         let differs = |key| changed.get(key).is_some_and(|new| before.get(key) != Some(new));
         let may_read = |it| self.has_permission(principal, Operation::READ, Resource::Topic(it));
         FAILURE_SETTINGS.into_iter().any(differs) && target.is_some_and(may_read)
+    }
+
+    /// Returns a health notice about the visible queues whose dead letters have no owner.
+    pub(in crate::service) fn unowned_dead_letters(&self, principal: &Principal) -> Option<String> {
+        let view = self.node.shared_view();
+        if view.access.state() != AuthState::On || view.feature_level < DEAD_LETTER_USERS_LEVEL {
+            return None;
+        }
+        let unowned = view.queues.values().filter(|queue| {
+            queue.settings.dead_letter_target().is_some()
+                && !queue.dead_letter_flow().has_owner()
+                && self.may_see(principal, Resource::Queue(&queue.name))
+        });
+        let mut names: Vec<String> = unowned.map(|queue| format!("'{}'", queue.name)).collect();
+        if names.len() > QUEUES_NAMED_MAX {
+            let others = names.split_off(QUEUES_NAMED_MAX).len();
+            names.push(format!("and {others} more"));
+        }
+        (!names.is_empty()).then(|| {
+            format!(
+                "no user is recorded for the dead letters of these queues, so a revocation may not \
+                 stop them; set their dead-letter topics again (docs/security.md): {}",
+                names.join(", ")
+            )
+        })
     }
 
     /// Returns the change that gives `principal` a role, if the cluster can store it.

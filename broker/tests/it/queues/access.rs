@@ -1,6 +1,7 @@
 //! Permissions, audit records and quotas of queues, as `docs/security.md` states them.
 
 use highwater_client::{Auth, FetchOptions, NewTopic, Quota, Start};
+use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
 use highwater_proto::v1::{self, SettleAction};
 use kafka_protocol::messages::DescribeAclsRequest;
 use serde_json::Value;
@@ -172,6 +173,16 @@ async fn dead_letters_without_an_owner_reach_no_user_who_could_have_redirected_t
     admin.withdraw("owner", &OWNER[1].parse().unwrap()).await.unwrap();
     assert!(reject_one(&root).await.unwrap().contains("User:owner"));
     assert_eq!(count_letters(&secured).await, 1);
+
+    let key = new_key(&secured, "ada").await;
+    let is_reported = async || {
+        let mut cluster = ClusterServiceClient::new(secured.broker.clients().channel());
+        let health = cluster.check_health(with_key(&key, v1::CheckHealthRequest::default())).await;
+        health.unwrap().into_inner().notices.iter().any(|it| it.ends_with(": 'charges'"))
+    };
+    assert!(is_reported().await);
+    root.update(&TO_MINE, &[]).await.unwrap();
+    assert!(!is_reported().await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -284,6 +284,7 @@ impl Service {
         health.advice.extend(transactions.map(|it| self.long_open_notice(principal, it)));
         health.advice.extend(self.node.rollback_notice());
         health.advice.extend(self.weak_tls_notice());
+        health.advice.extend(self.unowned_dead_letters(principal));
         health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
         health
     }

@@ -19,6 +19,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_proto::batch::{BatchError, BatchHeader, BatchView, CompactRecord, Compression};
@@ -75,6 +76,13 @@ pub(super) struct CompactorConfig {
 }
 
 impl PartitionHandle {
+    /// Returns the offset below which records may have replaced older ones in this leader epoch.
+    /// During a stepwise pass, or after an interrupted one, it lies beyond the compacted part.
+    pub(crate) fn superseding_end_offset(&self) -> u64 {
+        let compacted_to = self.shared.reader.compacted.end_offset();
+        compacted_to.max(self.shared.superseding_end.load(Ordering::Acquire))
+    }
+
     pub(crate) fn set_compaction_triggers(&self, triggers: CompactionTriggers) {
         *self.shared.compaction_triggers.lock() = triggers;
     }
@@ -211,6 +219,7 @@ impl Compactor<'_> {
             let step_bytes = plan.settings.segment_bytes.saturating_add(FREE_BYTES_FLOOR);
             let mut install = |prefix: StagedCompaction| {
                 let end = prefix.manifest().end;
+                replica.shared.superseding_end.fetch_max(plan.last_offset(), Ordering::AcqRel);
                 self.install(replica, plan.settings, prefix)?;
                 self.wait_for_removal(reader, end, step_bytes.min(free_bytes - floor))
             };

@@ -527,11 +527,6 @@ impl PartitionHandle {
         }
     }
 
-    /// Returns the offset up to which this replica has compacted the log.
-    pub(crate) fn compacted_end_offset(&self) -> u64 {
-        self.shared.reader.compacted.end_offset()
-    }
-
     /// Reads part of a compacted segment file for another replica. Returns `None` if the file has
     /// been replaced.
     pub(crate) fn read_compacted(

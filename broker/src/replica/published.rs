@@ -29,6 +29,8 @@ pub(crate) struct SharedState {
     pub(crate) reader: PartitionReader,
     pub(crate) settings: RankedLock<Mutex<PartitionSettings>>,
     pub(crate) compaction_triggers: RankedLock<Mutex<CompactionTriggers>>,
+    /// The greatest offset up to which a stepwise compaction has read keys since the replica opened.
+    pub(crate) superseding_end: AtomicU64,
     /// The longest that retention waits for an open transaction.
     pub(crate) transaction_wait_ms: AtomicU32,
     /// The last entry that is applied and durable here.

@@ -47,6 +47,7 @@ impl Replica {
             reader: core.partition_reader(),
             settings: RankedLock::new(Rank::Leaf, Mutex::new(settings)),
             compaction_triggers: RankedLock::new(Rank::Leaf, Mutex::default()),
+            superseding_end: AtomicU64::new(0),
             transaction_wait_ms: AtomicU32::new(TRANSACTION_WAIT_MS_DEFAULT),
             durable_applied: AtomicU64::new(core.durable_applied_index()),
             view: watch::Sender::new(core.view()),

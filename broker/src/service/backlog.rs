@@ -217,7 +217,7 @@ fn measure_range(
         records: counter(count_reads).count(start..records_end)?,
         end_offset: wire_offset(if records_end > start { records_end } else { range.start }),
         held_by: blocking_transaction(handle),
-        is_uncompacted: handle.compacted_end_offset() <= range.start,
+        is_uncompacted: handle.superseding_end_offset() <= range.start,
         leader_epoch: handle.leader_epoch(),
     })
 }

@@ -197,9 +197,11 @@ impl<'a> Reader<'a> {
         self.leader_changed |= self.last_epoch.replace(epoch).is_some_and(|last| last != epoch);
         self.found_gap =
             has_gap(*position, &fetched) && self.source.may_be_compacted(*position, epoch).await?;
+        // A new leader does not know how far an interrupted compaction had read before its epoch.
+        let is_new_leader = self.bounds.last().is_some_and(|bounds| bounds.epoch != epoch);
         if self.found_gap
             && fetched.high_watermark > self.end
-            && self.source.may_be_compacted(self.end, epoch).await?
+            && (is_new_leader || self.source.may_be_compacted(self.end, epoch).await?)
         {
             self.end = fetched.high_watermark;
             self.bounds.pop_if(|last| last.epoch == epoch);

@@ -105,6 +105,10 @@ pub struct EngineConfig {
     pub leader_changed: Arc<dyn Fn(u64, u64, u64) + Send + Sync>,
 }
 
+fn disk_monitor(EngineConfig { disk, dir, reserve, clock, .. }: &EngineConfig) -> DiskMonitor {
+    DiskMonitor::new(Arc::clone(disk), dir.clone(), Arc::clone(reserve), Arc::clone(clock))
+}
+
 struct WorkerThread {
     inbox: Arc<Inbox>,
     /// The worker's tick count.
@@ -194,12 +198,7 @@ impl Engine {
             )?);
         }
         let inner = Inner {
-            disk_monitor: Arc::new(DiskMonitor::new(
-                Arc::clone(&config.disk),
-                config.dir.clone(),
-                Arc::clone(&config.reserve),
-                Arc::clone(&config.clock),
-            )),
+            disk_monitor: Arc::new(disk_monitor(&config)),
             spares: RecycledFiles::new(config.spare_bytes),
             open_sealed: OpenSealed::new(OPEN_SEALED_MAX),
             decompressor: Arc::new(Decompressor::new(Arc::clone(&config.metrics))),
@@ -678,6 +677,7 @@ pub(super) fn new_worker(
         pulls: config.pulls.clone(),
         tick: config.tick,
         retention_check: config.retention_check,
+        disk: disk_monitor(config),
         reserve: Arc::clone(&config.reserve),
         fatal: Arc::clone(&config.fatal),
         leader_changed: Arc::clone(&config.leader_changed),

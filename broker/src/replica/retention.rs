@@ -79,18 +79,62 @@ pub(crate) fn check(
         let age_ms = settings.retention_ms.map(|it| it.saturating_mul(factor.into()));
         segment.time_ms.zip(age_ms).is_some_and(has_expired)
     };
-    let demands = Demands {
-        high_watermark: view.high_watermark,
+    let demands = demands(core, transaction_wait_ms, now);
+    let start = deletion::deletable_to(&segments, settings.retention_bytes, is_too_old, &demands);
+    let first = segments.first().map_or(0, |first| first.first_index);
+    future_segments.0.retain(|(index, _), _| *index >= first);
+    (start > view.log_start_offset).then_some(start)
+}
+
+fn demands(core: &Core, transaction_wait_ms: u32, now: CheckTime) -> Demands {
+    Demands {
+        high_watermark: core.view().high_watermark,
         transactions: core.unstable_transactions(),
         transaction_wait_ms,
         now_ms: now.wall_ms,
         queues: core.queue_states().demands(),
-    };
-    let start = deletion::deletable_to(&segments, settings.retention_bytes, is_too_old, &demands)
-        .max(deletion::acknowledged_to(&segments, view.log_start_offset, &demands));
-    let first = segments.first().map_or(0, |first| first.first_index);
-    future_segments.0.retain(|(index, _), _| *index >= first);
-    (start > view.log_start_offset).then_some(start)
+    }
+}
+
+/// Paces the deletion of acknowledged records within a segment. If the log start offset followed
+/// the queues closely, it would overtake other readers, such as a backup.
+#[derive(Debug, Default)]
+pub(crate) struct AcknowledgedTrim {
+    /// An offset that all queues had passed, and the monotonic time at which that was seen.
+    pending: Option<(u64, Duration)>,
+}
+
+impl AcknowledgedTrim {
+    /// On the leader, returns a log start offset that all queues passed at least `delay` ago, at
+    /// most once per `delay`.
+    pub(crate) fn check(
+        &mut self,
+        core: &mut Core,
+        transaction_wait_ms: u32,
+        now: CheckTime,
+        delay: Duration,
+    ) -> Option<u64> {
+        let view = core.view();
+        let start = view.log_start_offset;
+        let is_leader = view.is_established_leader && core.quarantined().is_none();
+        if !is_leader || core.queue_states().demands().passed_to.is_none_or(|to| to <= start) {
+            self.pending = None;
+            return None;
+        }
+        let demands = demands(core, transaction_wait_ms, now);
+        let passed_to = deletion::acknowledged_to(&segments(core, start), start, &demands);
+        self.advance(passed_to, now.monotonic, delay).filter(|to| *to > start)
+    }
+
+    fn advance(&mut self, passed_to: u64, now: Duration, delay: Duration) -> Option<u64> {
+        let (offset, since) = *self.pending.get_or_insert((passed_to, now));
+        if now.saturating_sub(since) < delay {
+            return None;
+        }
+        self.pending = Some((passed_to, now));
+        // A queue may have been moved back since.
+        Some(if delay.is_zero() { passed_to } else { offset.min(passed_to) })
+    }
 }
 
 /// Returns the retained segments in order: those of the compacted part, then those of the log,
@@ -201,6 +245,17 @@ pub(super) mod tests {
     ) -> Option<u64> {
         let now = CheckTime { wall_ms, monotonic };
         check(core, settings, 0, now, &mut FutureSegments::default(), &mut Effects::default())
+    }
+
+    #[test]
+    fn acknowledged_records_are_deleted_late_and_once_per_delay() {
+        let mut trim = AcknowledgedTrim::default();
+        let mut advance =
+            |to, now, delay| trim.advance(to, Duration::from_secs(now), Duration::from_secs(delay));
+        assert_eq!([advance(10, 0, 90), advance(20, 89, 90)], [None, None]);
+        assert_eq!([advance(30, 90, 90), advance(40, 100, 90)], [Some(10), None]);
+        assert_eq!(advance(15, 180, 90), Some(15), "the queue was moved back");
+        assert_eq!(advance(50, 181, 0), Some(50));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use super::convert;
 use super::core::{Core, CoreResponse, Effects, Proposal};
 use super::delayed_commits::DelayedCommits;
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
+use super::full_disk::DiskMonitor;
 use super::input::{GroupSyncPoint, Input, MaySync, Queue};
 use super::options::{PeerSender, SegmentTransfer};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
@@ -33,6 +34,8 @@ use crate::time::{ClusterClock, TimeReport};
 
 /// Payload bytes at which a peer batch is sent and a new one started.
 const PEER_BATCH_BYTES: usize = 3 << 20;
+/// Retention checks between two deletions of acknowledged records within a segment.
+const ACKNOWLEDGED_TRIM_CHECKS: u32 = 9;
 /// Ticks between attempts to refill the disk reserve.
 const RESERVE_TICKS: u64 = 8;
 /// Ticks between refreshes of the follower state that a leader publishes.
@@ -69,6 +72,7 @@ pub(crate) struct Worker {
     pub(crate) tick: Duration,
     pub(crate) retention_check: Duration,
     pub(crate) reserve: Arc<DiskReserve>,
+    pub(super) disk: DiskMonitor,
     pub(crate) fatal: Arc<dyn Fn(String) + Send + Sync>,
     pub(crate) leader_changed: Arc<dyn Fn(u64, u64, u64) + Send + Sync>,
     /// Boxed, because B-tree nodes are about half empty and the values are large.
@@ -504,19 +508,25 @@ impl Worker {
             wall_ms: self.cluster_clock.retention_ms(),
             monotonic: self.now,
         };
+        let trim_delay = match self.disk.is_nearly_full() {
+            true => Duration::ZERO,
+            false => self.retention_check.saturating_mul(ACKNOWLEDGED_TRIM_CHECKS),
+        };
         for group in std::mem::take(&mut self.retention_due) {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
             replica.retention_checked_at = replica.core.log_mut().active_first_index();
+            let wait_ms = replica.shared.transaction_wait_ms.load(Ordering::Relaxed);
             let proposal = retention::check(
                 &mut replica.core,
                 &replica.settings,
-                replica.shared.transaction_wait_ms.load(Ordering::Relaxed),
+                wait_ms,
                 now,
                 &mut replica.future_segments,
                 &mut replica.effects,
             );
             mark_dirty(&mut self.dirty, replica);
-            if let Some(offset) = proposal {
+            let trim = replica.acknowledged_trim.check(&mut replica.core, wait_ms, now, trim_delay);
+            if let Some(offset) = proposal.max(trim) {
                 let token = self.next_token;
                 self.next_token += 1;
                 let body = super::core::ProposalBody::AdvanceLogStart(offset);

@@ -10,7 +10,7 @@ use super::core::{Core, Effects, Proposal, WakeTimer};
 use super::deletion::TRANSACTION_WAIT_MS_DEFAULT;
 use super::options::PartitionSettings;
 use super::published::SharedState;
-use super::retention::FutureSegments;
+use super::retention::{AcknowledgedTrim, FutureSegments};
 use crate::locks::{Rank, RankedLock};
 
 /// A replica as its worker thread holds it.
@@ -34,6 +34,7 @@ pub(crate) struct Replica {
     pub(crate) retention_checked_at: u64,
     /// Segments with timestamps in the future.
     pub(crate) future_segments: FutureSegments,
+    pub(crate) acknowledged_trim: AcknowledgedTrim,
 }
 
 impl Replica {
@@ -71,6 +72,7 @@ impl Replica {
             elections_counted: 0,
             retention_checked_at: 0,
             future_segments: FutureSegments::default(),
+            acknowledged_trim: AcknowledgedTrim::default(),
         }
     }
 }

@@ -29,7 +29,7 @@ use crate::commands::queue::has_queues;
 use crate::env;
 use crate::failure::{Exit, Failure};
 
-/// The most cuts that a run takes if compaction keeps passing them.
+/// The most cuts that a run takes if compaction or deletion keeps passing them.
 const CUTS_MAX: usize = 3;
 
 /// The context shared by the steps of a run.
@@ -130,8 +130,8 @@ pub(super) async fn run(session: &Session, arguments: &CreateBackup) -> Result<(
 }
 
 impl Creator<'_> {
-    /// Compacted topics are copied first, so that little is wasted if compaction passes the cut and
-    /// another is needed.
+    /// Topics that compaction or acknowledgements shrink are copied first, so that little is wasted
+    /// if they overtake the copy and another cut is needed.
     async fn cut_and_copy(
         &self,
         topics: &mut Vec<TopicListing>,
@@ -140,11 +140,15 @@ impl Creator<'_> {
         loop {
             let cut = self.cut(topics).await?;
             cuts += 1;
-            let (compacted, others) =
-                self.sources(topics).into_iter().partition(Source::is_compacted);
-            let mut copies = self.copy(compacted, &cut).await?;
+            let trimmed = cut.queues.trimmed_topics();
+            let (shrinking, others) = self
+                .sources(topics)
+                .into_iter()
+                .partition(|source| source.is_compacted() || trimmed.contains(&source.topic.id));
+            let mut copies = self.copy(shrinking, &cut).await?;
+            let is_complete = copies.values().all(|copy| copy.missing.is_none());
             let is_whole = !copies.values().any(|copy| copy.may_split_transactions);
-            if is_whole || cut.pause_error.is_some() || cuts == CUTS_MAX {
+            if (is_complete && (is_whole || cut.pause_error.is_some())) || cuts == CUTS_MAX {
                 copies.extend(self.copy(others, &cut).await?);
                 return Ok((cut, copies));
             }

@@ -96,6 +96,26 @@ fn killed_run_changes_nothing_and_the_next_one_cleans_up() {
 }
 
 #[test]
+fn run_takes_a_new_cut_if_a_queues_topic_is_trimmed() {
+    let gated = GatedBroker::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
+    create(cluster, "orders", "one\ntwo\nthree\n");
+    cluster.run_ok(&[
+        "queue",
+        "create",
+        "jobs",
+        "--topic",
+        "orders",
+        "--retention",
+        "acknowledged",
+    ]);
+    let backup = gated.pause_after(1, &["backup", "create", path, "--topics", "orders"]);
+    cluster.run_ok(&["topic", "trim", "orders", "-p", "0", "--to", "2", "--yes"]);
+    assert_exit(&gated.resume(backup), 0, "");
+    cluster.run_ok(&["backup", "verify", path]);
+}
+
+#[test]
 fn records_deleted_during_a_run_are_reported_and_the_rest_is_saved() {
     let gated = GatedBroker::start(FaultPoint::Read);
     let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));

@@ -20,6 +20,21 @@ pub(super) struct Snapshot {
     share_groups: BTreeMap<String, BTreeMap<String, String>>,
 }
 
+impl Snapshot {
+    /// Returns the IDs of the topics that delete records once they are acknowledged.
+    pub(super) fn trimmed_topics(&self) -> BTreeSet<String> {
+        let trims = |queue: &&Queue| {
+            queue.overrides.get("retention").is_some_and(|it| it == "acknowledged")
+        };
+        self.queues
+            .iter()
+            .map(|(queue, _)| queue)
+            .filter(trims)
+            .map(|queue| queue.topic_id.clone())
+            .collect()
+    }
+}
+
 /// Reads the queues of these topics. This precedes reading the records, so that the run has the
 /// dead letter of every message that it saves as finished.
 pub(super) async fn read(

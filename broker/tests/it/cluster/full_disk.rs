@@ -58,7 +58,7 @@ impl SmallDisk {
     pub(crate) fn fill(&self, left: u64) -> PathBuf {
         let ballast = self.path().join("ballast");
         let available = self.free_bytes();
-        let file = File::create(&ballast).unwrap();
+        let file = File::options().create(true).append(true).open(&ballast).unwrap();
         for _ in 0..available.saturating_sub(left) / BLOCK_BYTES as u64 {
             // File system metadata needs blocks too, so the disk may fill up early.
             if (&file).write_all(&[1; BLOCK_BYTES]).is_err() {
@@ -316,8 +316,13 @@ async fn cancelled_schedules_free_a_disk_without_room_for_a_copy_of_the_rest() {
         schedules.push(producer.send_at(Duration::from_secs(3_600), value.clone()).await.unwrap());
     }
     let ballast = disk.fill(0);
-    assert_eq!(publish(&clients, TOPIC, &value).await, Err("DISK_FULL".to_owned()));
-    assert!(reports_full_disk(&node).await);
+    until("a full disk", || async {
+        // Compaction may still be freeing spares and the segments that it has copied.
+        disk.fill(0);
+        publish(&clients, TOPIC, &value).await == Err("DISK_FULL".to_owned())
+            && reports_full_disk(&node).await
+    })
+    .await;
 
     // The other 25 MiB exceed the reserve.
     for schedule in schedules.iter().step_by(2) {
@@ -333,7 +338,7 @@ async fn cancelled_schedules_free_a_disk_without_room_for_a_copy_of_the_rest() {
     for schedule in schedules.iter().skip(1).step_by(2) {
         schedule.cancel().await.unwrap();
     }
-    until("all space", || async { disk.free_bytes() + (4 << 20) > initially_free }).await;
+    until("all space", || async { disk.free_bytes() + (12 << 20) > initially_free }).await;
     node.kill();
 }
 

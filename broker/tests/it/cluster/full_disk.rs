@@ -229,7 +229,8 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
         let offset = publish(&clients[first], "kept", &value(kept.len())).await.unwrap();
         kept.push(offset);
     }
-    let ballasts: Vec<PathBuf> = disks.iter().map(|disk| disk.fill(0)).collect();
+    // The leader's disk comes last, so that its leadership has nowhere to go.
+    let ballasts: Vec<PathBuf> = (1..=3).map(|step| disks[(first + step) % 3].fill(0)).collect();
     // Writes succeed until the segments' preallocated space is used up.
     let mut refused = None;
     for _ in 0..100 {
@@ -262,13 +263,13 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
         offset.is_ok()
     })
     .await;
-    let last = leader(Some(first)).await;
     let mut at = 0;
     let mut seen = Vec::new();
     soon("reading everything", async {
         loop {
             let from = v1::position::At::Offset(at);
-            let page = clients[last].fetch("kept", 0, from).await.unwrap();
+            // Leadership may be moving to a node that had space first.
+            let Ok(page) = clients[second].fetch("kept", 0, from).await else { continue };
             at = page.next_offset;
             seen.extend(values(&page.records).iter().map(|value| value[..8].to_owned()));
             if page.next_offset == page.high_watermark {

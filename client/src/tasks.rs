@@ -41,7 +41,7 @@ pub(crate) enum Task {
     Responder,
     /// Handles one request. The caller gets the error `FAILED`.
     RequestHandler,
-    /// Reads one topic, or all queues, for a worker. The worker fails with
+    /// Reads all topics or queues for a worker. The worker fails with
     /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended).
     WorkerReader,
     /// Handles a worker's events for one key, one event without a key, or one message of a queue.

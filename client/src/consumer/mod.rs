@@ -154,16 +154,10 @@ impl ConsumerBuilder {
     }
 
     /// Starts a subscription without partitions. A group member adds them as they are assigned.
-    pub(crate) async fn subscribe_without_partitions(
-        mut self,
-    ) -> Result<Subscription, ConsumeError> {
+    pub(crate) fn subscribe_without_partitions(mut self, view: &TopicView) -> Subscription {
         self.settings.partitions = Some(Vec::new());
-        let view = self
-            .fetch_metadata(self.deadline())
-            .await
-            .map_err(|refusal| self.subscribe_error(refusal))?;
         let (resolved, _) = oneshot::channel();
-        Ok(self.spawn_driver(&view, resolved))
+        self.spawn_driver(view, resolved)
     }
 
     /// Starts the subscription.
@@ -171,10 +165,7 @@ impl ConsumerBuilder {
     /// On success the topic exists, and [`Start::Latest`] and [`Start::Timestamp`] have been
     /// resolved to offsets in every partition, so any event published afterwards is delivered.
     pub async fn subscribe(self) -> Result<Events, ConsumeError> {
-        let view = self
-            .fetch_metadata(self.deadline())
-            .await
-            .map_err(|refusal| self.subscribe_error(refusal))?;
+        let view = self.find_topic().await?;
         check_partitions(&self.settings, &view).map_err(|refusal| self.subscribe_error(refusal))?;
         let must_resolve_start = self.settings.must_resolve_start();
         let text = "not every partition could be reached in time";
@@ -198,10 +189,10 @@ impl ConsumerBuilder {
         ConsumeError::CannotSubscribe { topic: self.settings.topic.clone(), refusal }
     }
 
-    async fn fetch_metadata(&self, deadline: Instant) -> Result<Arc<TopicView>, Refusal> {
-        let topic_wait = self.settings.topic_wait;
-        let found = topic::find(&self.client, &self.settings.topic, topic_wait, deadline).await;
-        found.map_err(Refusal::into_not_written)
+    pub(crate) async fn find_topic(&self) -> Result<Arc<TopicView>, ConsumeError> {
+        let Settings { topic, topic_wait, .. } = &self.settings;
+        let found = topic::find(&self.client, topic, *topic_wait, self.deadline()).await;
+        found.map_err(|refusal| self.subscribe_error(refusal.into_not_written()))
     }
 
     /// Spawns the driver. `resolved` is notified when every start position is resolved.

@@ -11,7 +11,7 @@ use super::membership::{DeliveryId, Membership, OffsetError, PreparedOffset};
 use crate::admin::Admin;
 use crate::error::{AdminError, Refusal, reason};
 
-/// A group member that commits its offsets only in transactions.
+/// One topic of a group member that commits its events in transactions.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) group: String,
@@ -171,11 +171,12 @@ impl ClaimedOffsets {
     pub(crate) fn to_request(&self) -> Vec<v1::TransactionOffsets> {
         let of_member = |partitions: &[ClaimedPartition]| {
             let member = &partitions[0].member;
-            let offsets = partitions.iter().map(|it| member.membership.owned_offset(&it.prepared));
+            let offsets =
+                partitions.iter().map(|it| it.member.membership.owned_offset(&it.prepared));
             let (group, member_id) = (member.group.clone(), member.id.clone());
             v1::TransactionOffsets { group, member_id, offsets: offsets.collect() }
         };
-        self.0.chunk_by(|one, next| Arc::ptr_eq(&one.member, &next.member)).map(of_member).collect()
+        self.0.chunk_by(|one, next| one.member.id == next.member.id).map(of_member).collect()
     }
 
     /// Marks the events as done, or releases them to be delivered again.

@@ -1,10 +1,11 @@
-//! A group member's partitions: which events may be delivered, and what may be committed and
-//! released.
+//! A group member's partitions of one topic: which events may be delivered, and what may be
+//! committed and released.
 //!
 //! The application's stream, its deliveries and the coordinator session share this state. Nothing
 //! here waits or does I/O.
 
 mod transactional;
+mod worker;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::SeqCst;
@@ -17,6 +18,8 @@ use highwater_proto::v1;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
+use super::finished::{FinishedByPartition, FinishedOffsets};
+use super::first_offsets::FirstOffsets;
 use super::tracker::Tracker;
 use crate::breaker::BreakerState;
 use crate::consumer::queue::{ByteBudget, Command, ReadState, ReadStates, Seek};
@@ -24,6 +27,16 @@ use crate::env::NEVER;
 use crate::error::ConsumeError;
 use crate::types::Start;
 pub(super) use transactional::{OffsetError, PreparedOffset};
+
+/// How a member is used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Role {
+    /// Whether an event is done only once a transaction has committed it, or it was skipped.
+    pub(super) is_transactional: bool,
+    /// Whether a worker reads it. A worker drops the waiting events of a revoked partition, so it
+    /// releases the partition even if the coordinator cancels the revocation.
+    pub(super) is_worker: bool,
+}
 
 /// A partition that this member owns.
 #[derive(Debug)]
@@ -42,9 +55,16 @@ struct Ownership {
     tracker: Tracker,
     /// The last offset sent to the coordinator.
     sent: Option<i64>,
+    /// The finished events that were listed with it.
+    sent_finished: Option<FinishedOffsets>,
 }
 
 impl Ownership {
+    /// Returns whether the coordinator was sent everything that can be committed.
+    fn is_sent(&self) -> bool {
+        self.sent >= self.tracker.committable() && self.sent_finished == self.tracker.finished()
+    }
+
     /// Returns whether the partition is being revoked and none of its events is being handled.
     fn is_idle(&self) -> bool {
         !self.is_open && self.tracker.handling() == 0
@@ -156,8 +176,9 @@ pub(crate) struct Membership {
     /// The limit on tracked events: those that are not done, plus finished ones that cannot be
     /// committed because an earlier event is not done.
     unacked_events_max: usize,
-    /// Whether offsets are committed only in transactions, never by the session.
-    is_transactional: bool,
+    /// Replaces `start`, if that depends on when it is resolved.
+    first_offsets: Option<FirstOffsets>,
+    role: Role,
     state: Mutex<State>,
     run: Run,
     /// Whether the session already knows of uncommitted offsets, and will collect them after its
@@ -169,7 +190,9 @@ pub(crate) struct Membership {
     /// The partitions are reported as paused while this breaker is not closed.
     breaker: OnceLock<watch::Receiver<BreakerState>>,
     /// Notifies the session of offsets to commit or partitions to release.
-    pub(super) changed: Notify,
+    pub(super) changed: Arc<Notify>,
+    /// Notified whenever a partition is revoked, lost or rewound.
+    stopped_reading: Notify,
 }
 
 /// The next action of the application's stream.
@@ -228,7 +251,8 @@ impl Membership {
             topic,
             start,
             unacked_events_max,
-            is_transactional: false,
+            first_offsets: None,
+            role: Role::default(),
             state,
             run,
             is_session_notified,
@@ -237,11 +261,41 @@ impl Membership {
             budget,
             breaker,
             changed,
+            stopped_reading: Notify::new(),
         }
+    }
+
+    /// Makes this one of a session's topics, which share `changed`.
+    pub(super) fn in_session(
+        self,
+        role: Role,
+        first_offsets: Option<FirstOffsets>,
+        changed: Arc<Notify>,
+    ) -> Self {
+        Self { role, first_offsets, changed, ..self }
+    }
+
+    pub(super) fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    /// Returns the offset that this member must commit to fix where a partition starts.
+    pub(super) fn first_offset(&self, assigned: &v1::AssignedPartition) -> Option<i64> {
+        let first_offsets = self.first_offsets.as_ref()?;
+        assigned.committed_offset.is_none().then(|| first_offsets.get(assigned))
     }
 
     /// Applies an assignment from the coordinator.
     pub(super) fn apply_assignment(&self, assigned: &[v1::AssignedPartition]) {
+        self.take_over(assigned, &mut FinishedByPartition::new());
+    }
+
+    /// Applies an assignment, with the events that the previous owners have finished.
+    pub(super) fn take_over(
+        &self,
+        assigned: &[v1::AssignedPartition],
+        finished: &mut FinishedByPartition,
+    ) {
         let for_topic = assigned.iter().filter(|assignment| assignment.topic == *self.topic);
         let assignments: BTreeMap<u32, &v1::AssignedPartition> =
             for_topic.map(|assignment| (assignment.partition, assignment)).collect();
@@ -278,21 +332,32 @@ impl Membership {
             state.last_generation += 1;
             let generation = state.last_generation;
             let committed = assignment.committed_offset.max(state.transactions.offset(assignment));
-            let ownership = state.owned.entry(partition).or_insert_with(|| Ownership {
-                id: generation,
-                epoch: assignment.epoch,
-                topic_id: (!assignment.topic_id.is_empty())
-                    .then(|| Arc::from(&*assignment.topic_id)),
-                generation,
-                is_open: false,
-                start: committed.map_or(self.start, Start::Offset),
-                tracker: Tracker::default(),
-                sent: assignment.committed_offset,
+            let may_open = !(self.role.is_worker && state.owned.contains_key(&partition));
+            let ownership = state.owned.entry(partition).or_insert_with(|| {
+                let mut tracker = Tracker::default();
+                if let Some(first) = self.first_offset(assignment) {
+                    tracker.skip_to(committed.unwrap_or(first));
+                }
+                if let Some(finished) = finished.remove(&(assignment.topic.clone(), partition)) {
+                    tracker.inherit(finished);
+                }
+                Ownership {
+                    id: generation,
+                    epoch: assignment.epoch,
+                    topic_id: (!assignment.topic_id.is_empty())
+                        .then(|| Arc::from(&*assignment.topic_id)),
+                    generation,
+                    is_open: false,
+                    start: committed.map_or(self.start, Start::Offset),
+                    tracker,
+                    sent: assignment.committed_offset,
+                    sent_finished: None,
+                }
             });
             if ownership.is_open && assignment.is_wanted_back {
                 ownership.is_open = false;
                 self.stop_reading(partition);
-            } else if !ownership.is_open && !assignment.is_wanted_back {
+            } else if !ownership.is_open && !assignment.is_wanted_back && may_open {
                 ownership.is_open = true;
                 ownership.generation = generation;
                 let run = run
@@ -340,6 +405,7 @@ impl Membership {
     fn stop_reading(&self, partition: u32) {
         self.read_states.lock().remove(&partition);
         _ = self.commands.send(Command::RemovePartition(partition));
+        self.stopped_reading.notify_waiters();
     }
 
     /// Restarts a partition at its earliest event, because the group's position is no longer in the
@@ -375,6 +441,7 @@ impl Membership {
         // must not apply to the new deliveries.
         (ownership.id, ownership.generation, ownership.start) = (generation, generation, start);
         state.unacked -= std::mem::take(&mut ownership.tracker).unacked();
+        ownership.sent_finished = None;
         if ownership.is_open {
             self.stop_reading(partition);
             self.start_reading(partition, ownership.topic_id.clone(), start, generation);
@@ -402,7 +469,12 @@ impl Membership {
             return None;
         }
         let delivery = DeliveryId { partition, ownership_id: ownership.id, first };
+        let is_finished = ownership.tracker.is_inherited(first);
         state.track(delivery, |tracker| tracker.delivered(first, last, events));
+        if is_finished {
+            self.notify_session(self.record_done(&mut state, delivery));
+            return None;
+        }
         state.progress += 1;
         if begins_run {
             state.run = Some(delivery);
@@ -528,11 +600,12 @@ impl Membership {
         // Cleared before the run is read, so that a later delivery notifies the session again.
         self.is_session_notified.store(false, SeqCst);
         let mut offsets = Vec::new();
-        if self.is_transactional {
-            return offsets;
-        }
-        let State { owned, run, .. } = &mut *state;
+        let State { owned, run, transactions, .. } = &mut *state;
         for (partition, ownership) in owned {
+            // The coordinator would reject an offset below that of the transaction.
+            if transactions.is_in_flight(*partition) {
+                continue;
+            }
             let Some(offset) = ownership.tracker.committable() else { continue };
             let is_run = *run
                 == Some(DeliveryId {
@@ -541,12 +614,14 @@ impl Membership {
                     first: offset,
                 });
             let offset = if is_run { self.run.committable_offset() } else { offset };
-            if ownership.sent.is_some_and(|sent| sent >= offset) {
+            let finished = ownership.tracker.finished();
+            if ownership.sent >= Some(offset) && ownership.sent_finished == finished {
                 continue;
             }
-            ownership.sent = Some(offset);
+            let metadata = finished.as_ref().map(|it| it.encode(offset)).unwrap_or_default();
+            (ownership.sent, ownership.sent_finished) = (Some(offset), finished);
             let partition = Some(self.owned_partition(*partition, ownership.epoch));
-            offsets.push(v1::OwnedOffset { partition, offset, metadata: String::new() });
+            offsets.push(v1::OwnedOffset { partition, offset, metadata });
         }
         offsets
     }
@@ -565,16 +640,16 @@ impl Membership {
     pub(super) fn take_released(&self) -> Vec<v1::OwnedPartition> {
         let mut state = self.state.lock();
         // A partition's final offset must be sent before its release.
-        let is_releasable = |ownership: &Ownership| {
-            let committable = ownership.tracker.committable().filter(|_| !self.is_transactional);
-            ownership.is_idle() && committable.is_none_or(|offset| ownership.sent >= Some(offset))
-        };
-        let releasable = state.owned.iter().filter(|(_, ownership)| is_releasable(ownership));
+        let releasable = state.owned.iter().filter(|(_, it)| it.is_idle() && it.is_sent());
         let releasable: Vec<(u32, u64)> =
             releasable.map(|(partition, ownership)| (*partition, ownership.epoch)).collect();
         for (partition, epoch) in &releasable {
             state.remove_partition(*partition);
             state.released.insert(*partition, *epoch);
+        }
+        if !releasable.is_empty() {
+            // Their dropped events no longer count towards the stream's limit.
+            state.wake();
         }
         let unconfirmed_releases = std::mem::take(&mut state.unconfirmed_releases);
         let all = releasable.into_iter().chain(unconfirmed_releases);

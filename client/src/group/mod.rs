@@ -5,6 +5,9 @@
 
 mod admin;
 mod claim;
+mod finished;
+mod first_offsets;
+mod join;
 mod listing;
 mod membership;
 mod pending;
@@ -20,17 +23,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::Stream;
 use highwater_proto::isolation::Isolation;
-use tokio::sync::{mpsc, oneshot, watch};
-use tonic::Code;
+use tokio::sync::{oneshot, watch};
 
 use crate::breaker::BreakerState;
 use crate::consumer::{ConsumerBuilder, EventBatch, Events};
-use crate::env::{NEVER, clamp_duration};
-use crate::error::{ConsumeError, Refusal, reason};
+use crate::env::clamp_duration;
+use crate::error::{ConsumeError, reason};
 use crate::record::Event;
-use crate::tasks::Task;
 use crate::types::Start;
 
 pub(crate) use claim::{Claim, ClaimedOffsets, OwnershipKey};
@@ -44,7 +46,7 @@ pub use types::{
 
 use claim::Member;
 use membership::{DeliveryId, Membership, Next, ReceivedRange};
-use session::{GroupSettings, Session, SessionCommand};
+use session::{SessionCommand, SessionCommands, request_commit};
 
 /// Configures a consumer group member; created by [`ConsumerBuilder::group`].
 #[derive(Clone, Debug)]
@@ -85,6 +87,9 @@ impl GroupConsumerBuilder {
 
     /// Sets the start position of partitions without a committed offset. Default:
     /// [`Start::Earliest`].
+    ///
+    /// The member commits [`Start::Latest`] or [`Start::Timestamp`] as offsets when it joins, so
+    /// the group receives every later event, even if the member stops before it has read one.
     pub fn start(mut self, start: Start) -> Self {
         self.consumer = self.consumer.start(start);
         self
@@ -153,7 +158,7 @@ impl GroupConsumerBuilder {
 
     /// Limits the events that cannot be committed yet: unacknowledged events, and acknowledged ones
     /// that follow them. The stream waits at this limit. Applies only with explicit
-    /// acknowledgements. Minimum: 1. Default: 10,000.
+    /// acknowledgements. Minimum: 1. Default: 10,000, and no limit for a worker.
     pub fn unacked_events_max(mut self, events: usize) -> Self {
         self.unacked_events_max = events.max(1);
         self
@@ -169,77 +174,6 @@ impl GroupConsumerBuilder {
     /// partitions are assigned.
     pub async fn subscribe(self) -> Result<GroupEvents, ConsumeError> {
         self.join(false).await
-    }
-
-    /// Joins the group. A transactional member commits its offsets only in transactions.
-    pub(crate) async fn join(self, is_transactional: bool) -> Result<GroupEvents, ConsumeError> {
-        let client = self.consumer.client.clone();
-        let (start, topic) = (self.consumer.settings.start, self.consumer.settings.topic.clone());
-        let group = self.consumer.settings.group.clone().unwrap_or_default();
-        let env = client.shared.env.clone();
-        let subscription = self.consumer.subscribe_without_partitions().await?;
-        let deadline = env.now() + client.shared.config.request_timeout;
-        let topic_name: Arc<str> = Arc::from(topic.as_str());
-        let membership = Membership::new(
-            topic_name,
-            start,
-            self.unacked_events_max,
-            subscription.commands,
-            subscription.read_states,
-            subscription.budget,
-        );
-        let membership = Arc::new(membership.with_transactions(is_transactional));
-        if self.progress_timeout >= NEVER {
-            membership.extend(NEVER);
-        }
-        let random = || env.random_below(u32::MAX);
-        let settings = GroupSettings {
-            group,
-            topic: topic.clone(),
-            member_id: format!("{:08x}{:08x}{:08x}{:08x}", random(), random(), random(), random()),
-            static_id: self.static_id,
-            session_timeout: self.session_timeout,
-            progress_timeout: self.progress_timeout,
-            commit_interval: self.commit_interval,
-        };
-        let member_id = settings.member_id.clone();
-        let transactional = is_transactional.then(|| {
-            let (group, membership) = (settings.group.clone(), Arc::clone(&membership));
-            Arc::new(Member { group, id: member_id.clone(), membership })
-        });
-        let (session_commands, session_receiver) = mpsc::unbounded_channel();
-        let (joined_tx, joined) = oneshot::channel();
-        let session = Session::new(
-            client.clone(),
-            settings,
-            Arc::clone(&membership),
-            session_receiver,
-            joined_tx,
-        );
-        env.spawn(Task::Member, session.run());
-        let events = GroupEvents {
-            events: subscription.events,
-            membership,
-            session_commands,
-            member_id,
-            has_explicit_acks: self.has_explicit_acks || is_transactional,
-            transactional,
-            last: None,
-            run: None,
-        };
-        let timeout_error = || {
-            let text = "no coordinator of the group could be reached in time";
-            Refusal::local(reason::TIMEOUT, Code::DeadlineExceeded, text)
-        };
-        let outcome = match tokio::time::timeout_at(deadline, joined).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Err(Refusal::stopped("the group member")),
-            Err(_) => Err(timeout_error()),
-        };
-        match outcome {
-            Ok(()) => Ok(events),
-            Err(refusal) => Err(ConsumeError::CannotSubscribe { topic, refusal }),
-        }
     }
 }
 
@@ -268,7 +202,7 @@ impl GroupConsumerBuilder {
 pub struct GroupEvents {
     events: Events,
     membership: Arc<Membership>,
-    session_commands: mpsc::UnboundedSender<SessionCommand>,
+    session_commands: SessionCommands,
     member_id: String,
     has_explicit_acks: bool,
     /// Set if offsets are committed only in transactions.
@@ -299,6 +233,11 @@ impl GroupEvents {
     /// Reports the partitions as paused whenever this breaker is not closed.
     pub(crate) fn report_pauses_from(&self, breaker: watch::Receiver<BreakerState>) {
         self.membership.report_pauses_from(breaker);
+    }
+
+    /// Tries again to read the partitions that an error has ended.
+    pub(crate) fn resume_ended(&self) {
+        self.events.ended().into_iter().for_each(|partition| self.membership.resume(partition));
     }
 
     /// Returns the remaining events that arrived together for one partition, or `None` when the
@@ -390,7 +329,8 @@ impl GroupEvents {
                     return Poll::Pending;
                 }
             };
-            // Discard events of a partition that this member no longer owns.
+            // Discard events of a partition that this member no longer owns, and those that its
+            // previous owner has finished.
             let Some(range) = range else { continue };
             if let Some(delivery) = self.membership.deliver(range, begins_run) {
                 self.run = begins_run.then_some(range.generation);
@@ -416,18 +356,7 @@ impl GroupEvents {
         if let Some(last) = self.last {
             self.membership.mark_last_done(last);
         }
-        let (reply, stored) = oneshot::channel();
-        let not_a_member = || {
-            Refusal::local(
-                reason::MEMBER_FENCED,
-                Code::FailedPrecondition,
-                "the consumer is no longer a member of the group",
-            )
-        };
-        let outcome = match self.session_commands.send(SessionCommand::Commit(reply)) {
-            Ok(()) => stored.await.unwrap_or_else(|_| Err(not_a_member())),
-            Err(_) => Err(not_a_member()),
-        };
+        let outcome = request_commit(&self.session_commands).await;
         outcome.map_err(|refusal| ConsumeError::NotCommitted { refusal })
     }
 
@@ -466,6 +395,7 @@ impl Stream for GroupEvents {
         });
         item.map_ok(|(event, delivery)| {
             if this.has_explicit_acks {
+                this.membership.anchor_at(delivery, &event);
                 let pending = match &this.transactional {
                     None => Unacked::Explicit(delivery, Arc::clone(&this.membership)),
                     Some(member) => Unacked::Transactional(Claim::new(delivery, member)),
@@ -504,8 +434,8 @@ enum Unacked {
 impl Delivery {
     /// Marks the event as done. Has no effect without [`GroupConsumerBuilder::explicit_acks`].
     ///
-    /// For a transactional member, this skips an event that has no output: the partition's next
-    /// transaction commits past it. It has no effect on an event that is in a transaction.
+    /// For a transactional member, this skips an event that has no output: the member commits past
+    /// it once all earlier events are done. It has no effect on an event that is in a transaction.
     pub fn ack(mut self) {
         match self.pending_ack.take() {
             Some(Unacked::Explicit(delivery, membership)) => membership.done(delivery),
@@ -540,10 +470,29 @@ impl Delivery {
         membership.topic_id(delivery)
     }
 
-    /// Returns whether the member has owned the partition continuously since the delivery.
-    /// Otherwise an acknowledgement is ignored.
-    pub(crate) fn is_owned(&self) -> bool {
-        self.tracked().is_some_and(|(delivery, membership)| membership.is_owned(delivery))
+    /// Returns whether the event's partition is being revoked, or was lost or rewound.
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.tracked().is_none_or(|(delivery, membership)| membership.is_revoked(delivery))
+    }
+
+    /// Completes when [`Self::is_revoked`] is true.
+    pub(crate) async fn revoked(&self) {
+        if let Some((delivery, membership)) = self.tracked() {
+            membership.revoked(delivery).await;
+        }
+    }
+
+    /// Copies the event out of the receive buffer, all of which it would otherwise keep in memory.
+    /// Returns its size.
+    pub(crate) fn detach(&mut self) -> usize {
+        let Event { key, value, headers, .. } = &mut self.event;
+        let mut bytes: usize = headers.iter().map(|header| header.key.len()).sum();
+        let header_values = headers.iter_mut().map(|header| &mut header.value);
+        for part in header_values.chain([key, value]).flatten() {
+            *part = Bytes::copy_from_slice(part);
+            bytes += part.len();
+        }
+        bytes
     }
 
     /// Returns the event.

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{BoxFuture, OptionFuture};
 use highwater_proto::v1;
 use highwater_proto::v1::join_request::Message as Request;
 use highwater_proto::v1::join_response::Message as Response;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Streaming};
 
+use super::finished::{self, FinishedByPartition};
 use super::membership::{Membership, Offsets};
 use crate::client::Client;
 use crate::config::Backoff;
@@ -36,12 +38,13 @@ const REPORT_LOST_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a closing session waits for the coordinator to confirm its last commit and its
 /// departure.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long new partitions wait for the list of their finished events.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A group member's settings.
 #[derive(Clone, Debug)]
 pub(super) struct GroupSettings {
     pub(super) group: String,
-    pub(super) topic: String,
     pub(super) member_id: String,
     pub(super) static_id: String,
     pub(super) session_timeout: Duration,
@@ -58,6 +61,22 @@ pub(super) enum SessionCommand {
     Close(oneshot::Sender<()>),
 }
 
+pub(super) type SessionCommands = mpsc::UnboundedSender<SessionCommand>;
+
+/// Has a session commit the events that are done, and waits until the offsets are stored.
+pub(super) async fn request_commit(session: &SessionCommands) -> Result<(), Refusal> {
+    let (reply, stored) = oneshot::channel();
+    // If the session has ended, this drops `reply`.
+    _ = session.send(SessionCommand::Commit(reply));
+    let text = "the consumer is no longer a member of the group";
+    stored
+        .await
+        .map_err(|_| Refusal::local(reason::MEMBER_FENCED, Code::FailedPrecondition, text))?
+}
+
+/// An assignment that waits for the finished events of its new partitions.
+type LoadingAssignment = BoxFuture<'static, (Vec<v1::AssignedPartition>, FinishedByPartition)>;
+
 /// A stream to the coordinator.
 struct JoinStream {
     _slot: StreamSlot,
@@ -70,6 +89,12 @@ impl JoinStream {
     fn send(&self, message: Request) {
         // If the stream has ended, the response side reports it.
         _ = self.requests.send(v1::JoinRequest { message: Some(message) });
+    }
+
+    fn release(&self, partitions: Vec<v1::OwnedPartition>) {
+        if !partitions.is_empty() {
+            self.send(Request::Release(v1::ReleasePartitions { partitions }));
+        }
     }
 }
 
@@ -85,7 +110,8 @@ enum StreamEnd {
 pub(super) struct Session {
     client: Client,
     settings: GroupSettings,
-    membership: Arc<Membership>,
+    /// One for each topic. The first receives the errors of the whole member.
+    memberships: Vec<Arc<Membership>>,
     session_commands: mpsc::UnboundedReceiver<SessionCommand>,
     /// The coordinator's address, according to the last hint.
     hint: Option<Arc<str>>,
@@ -101,8 +127,8 @@ pub(super) struct Session {
     commit_requests: u64,
     /// The callers waiting for a commit, by request id.
     pending_commits: Vec<(u64, oneshot::Sender<Result<(), Refusal>>)>,
-    /// Receives the outcome of the first join.
-    joined: Option<oneshot::Sender<Result<(), Refusal>>>,
+    /// Receives the outcome of each attempt to join, for as long as `subscribe` waits.
+    joins: mpsc::UnboundedSender<Result<(), Refusal>>,
     /// The cluster that the coordinator belongs to.
     cluster: Option<String>,
     /// When a lost membership was last reported.
@@ -116,11 +142,11 @@ impl Drop for Session {
     /// The application must neither wait forever nor keep reading partitions that may have moved.
     fn drop(&mut self) {
         if !self.has_ended {
-            self.membership.drop_all_partitions();
+            self.for_each_topic(Membership::drop_all_partitions);
             let (topic, refusal) =
-                (self.settings.topic.clone(), Refusal::stopped("the group member"));
-            self.membership.report_error(ConsumeError::Stopped { topic, refusal });
-            self.membership.end();
+                (self.memberships[0].topic().to_owned(), Refusal::stopped("the group member"));
+            self.memberships[0].report_error(ConsumeError::Stopped { topic, refusal });
+            self.for_each_topic(Membership::end);
         }
     }
 }
@@ -129,16 +155,16 @@ impl Session {
     pub(super) fn new(
         client: Client,
         settings: GroupSettings,
-        membership: Arc<Membership>,
+        memberships: Vec<Arc<Membership>>,
         session_commands: mpsc::UnboundedReceiver<SessionCommand>,
-        joined: oneshot::Sender<Result<(), Refusal>>,
+        joins: mpsc::UnboundedSender<Result<(), Refusal>>,
     ) -> Self {
         let lease_expires_at = client.shared.env.now();
         Self {
             session_timeout: settings.session_timeout,
             client,
             settings,
-            membership,
+            memberships,
             session_commands,
             hint: None,
             lease_expires_at,
@@ -149,7 +175,7 @@ impl Session {
             seen_progress: 0,
             commit_requests: 0,
             pending_commits: Vec::new(),
-            joined: Some(joined),
+            joins,
             cluster: None,
             lost_reported_at: None,
             has_ended: false,
@@ -196,8 +222,16 @@ impl Session {
             }
         }
         self.has_ended = true;
-        self.membership.drop_all_partitions();
-        self.membership.end();
+        self.for_each_topic(Membership::drop_all_partitions);
+        self.for_each_topic(Membership::end);
+    }
+
+    fn for_each_topic(&self, action: fn(&Membership)) {
+        self.memberships.iter().for_each(|membership| action(membership));
+    }
+
+    fn take_commit(&self) -> Offsets {
+        self.memberships.iter().flat_map(|membership| membership.take_commit()).collect()
     }
 
     fn apply_hint(&mut self, refusal: &Refusal) -> bool {
@@ -210,32 +244,26 @@ impl Session {
     /// Handles the error that ended a stream. Returns false if the session must end.
     fn should_continue_after(&mut self, refusal: &Refusal) -> bool {
         if refusal.reason() == reason::MEMBER_FENCED {
-            self.membership.drop_all_partitions();
+            self.for_each_topic(Membership::drop_all_partitions);
             self.has_lease = false;
             if refusal.metadata.get("cause").map(String::as_str) == Some("REPLACED") {
                 let (group, refusal) = (self.settings.group.clone(), refusal.clone());
-                self.membership.report_error(ConsumeError::Fenced { group, refusal });
+                self.memberships[0].report_error(ConsumeError::Fenced { group, refusal });
                 return false;
             }
             self.report_lost(refusal);
             return true;
         }
-        // A non-retriable error is fatal only for the first join. After that the member keeps
-        // retrying, since even a deleted topic may be re-created.
-        if !refusal.is_retriable() && self.joined.is_some() {
-            if let Some(joined) = self.joined.take() {
-                // The receiver may be gone.
-                _ = joined.send(Err(refusal.clone()));
-            }
-            return false;
-        }
+        // Only `subscribe` gives up. After it has returned, the member keeps retrying, since even a
+        // deleted topic may be re-created.
+        _ = self.joins.send(Err(refusal.clone()));
         true
     }
 
     fn report_lost(&mut self, refusal: &Refusal) {
         self.lost_reported_at = Some(self.client.shared.env.now());
         let (group, last) = (self.settings.group.clone(), refusal.clone());
-        self.membership.report_error(ConsumeError::MembershipLost { group, last });
+        self.memberships[0].report_error(ConsumeError::MembershipLost { group, last });
     }
 
     /// Waits until the next attempt is due. Returns true if the application closed the member.
@@ -263,7 +291,7 @@ impl Session {
     /// them.
     fn expire_lease(&mut self, last_error: &Refusal) {
         self.has_lease = false;
-        self.membership.drop_all_partitions();
+        self.for_each_topic(Membership::drop_all_partitions);
         self.report_lost(last_error);
     }
 
@@ -307,7 +335,12 @@ impl Session {
             if self.has_lease && self.client.shared.env.now() >= self.lease_expires_at {
                 self.expire_lease(&refusal);
             }
-            last_error = Some(refusal);
+            // The coordinator's own error explains more than the redirects of the other nodes.
+            let is_specific =
+                |it: &Refusal| it.is_broker_response() && it.reason() != reason::NOT_COORDINATOR;
+            if is_specific(&refusal) || !last_error.as_ref().is_some_and(is_specific) {
+                last_error = Some(refusal);
+            }
             if self.session_commands.is_closed() && self.session_commands.is_empty() {
                 return Err(StreamEnd::Done);
             }
@@ -328,7 +361,7 @@ impl Session {
             group: self.settings.group.clone(),
             member_id: self.settings.member_id.clone(),
             static_id: self.settings.static_id.clone(),
-            topics: vec![self.settings.topic.clone()],
+            topics: self.memberships.iter().map(|it| it.topic().to_owned()).collect(),
             session_timeout_ms: millis(self.settings.session_timeout),
             progress_timeout_ms: millis(self.settings.progress_timeout),
             returns: self.has_joined,
@@ -350,11 +383,7 @@ impl Session {
         self.unacked_heartbeats.clear();
         self.check_cluster_id(joined.broker.map(|broker| broker.cluster_id));
         // Commits sent on an earlier stream may have been lost.
-        self.membership.mark_unsent();
-        if let Some(joined) = self.joined.take() {
-            // The receiver may be gone.
-            _ = joined.send(Ok(()));
-        }
+        self.for_each_topic(Membership::mark_unsent);
         Ok(JoinStream { _slot: slot, address: address.clone(), requests, responses })
     }
 
@@ -366,7 +395,7 @@ impl Session {
         if known.is_some() && known != self.cluster {
             let group = &self.settings.group;
             tracing::warn!(group, "the cluster id has changed; discarding the group's positions");
-            self.membership.reset_for_new_cluster();
+            self.for_each_topic(Membership::reset_for_new_cluster);
         }
     }
 
@@ -375,27 +404,29 @@ impl Session {
         let heartbeat = (self.session_timeout / HEARTBEATS_PER_SESSION).min(HEARTBEAT_MAX);
         let mut heartbeat_at = self.client.shared.env.now();
         let mut commit_at: Option<Instant> = None;
-        let membership = Arc::clone(&self.membership);
+        let changed = Arc::clone(&self.memberships[0].changed);
+        let mut loading: Option<LoadingAssignment> = None;
         loop {
             let now = self.client.shared.env.now();
             if heartbeat_at <= now {
                 self.send_heartbeat(stream, now);
                 heartbeat_at = now + heartbeat;
             }
-            if membership.can_release() || commit_at.is_some_and(|at| at <= now) {
+            let can_release = self.memberships.iter().any(|it| it.can_release());
+            if can_release || commit_at.is_some_and(|at| at <= now) {
                 commit_at = None;
-                let offsets = membership.take_commit();
+                let offsets = self.take_commit();
                 if !offsets.is_empty() {
                     self.send_commit(stream, offsets);
                 }
-                let partitions = membership.take_released();
-                if !partitions.is_empty() {
-                    stream.send(Request::Release(v1::ReleasePartitions { partitions }));
-                }
+                stream.release(self.memberships.iter().flat_map(|it| it.take_released()).collect());
             }
             let wake = earliest(Some(heartbeat_at), commit_at);
             tokio::select! {
                 reply = stream.responses.message() => match reply {
+                    Ok(Some(v1::JoinResponse { message: Some(Response::Assignment(assignment)) })) => {
+                        loading = self.on_assignment(stream, assignment.partitions);
+                    }
                     Ok(Some(response)) => self.on_response(response),
                     Ok(None) => {
                         let text = format!("{} closed the stream", stream.address);
@@ -403,10 +434,14 @@ impl Session {
                     }
                     Err(status) => return StreamEnd::Lost(self.fail_pending_commits(Refusal::from_status(&status))),
                 },
-                () = membership.changed.notified() => {
+                Some((assigned, mut finished)) = OptionFuture::from(loading.as_mut()) => {
+                    loading = None;
+                    self.memberships.iter().for_each(|it| it.take_over(&assigned, &mut finished));
+                }
+                () = changed.notified() => {
                     let at = self.client.shared.env.now() + self.settings.commit_interval;
                     commit_at.get_or_insert(at);
-                    if membership.has_pending_extension() {
+                    if self.memberships.iter().any(|it| it.has_pending_extension()) {
                         heartbeat_at = self.client.shared.env.now();
                     }
                 }
@@ -445,7 +480,9 @@ impl Session {
     }
 
     fn send_heartbeat(&mut self, stream: &JoinStream, now: Instant) {
-        let (progress, is_idle) = self.membership.progress();
+        let by_topic = self.memberships.iter().map(|membership| membership.progress());
+        let (progress, is_idle) = by_topic
+            .fold((0, true), |(sum, all), (progress, is_idle)| (sum + progress, all && is_idle));
         let has_progressed = is_idle || progress != self.seen_progress;
         self.seen_progress = progress;
         self.heartbeat_sequence += 1;
@@ -453,15 +490,15 @@ impl Session {
         stream.send(Request::Heartbeat(v1::MemberHeartbeat {
             sequence: self.heartbeat_sequence,
             has_progressed,
-            extend_ms: self.membership.take_extension(),
-            reports: self.membership.reports(),
+            extend_ms: self.memberships.iter().map(|it| it.take_extension()).max().unwrap_or(0),
+            reports: self.memberships.iter().flat_map(|it| it.reports()).collect(),
         }));
     }
 
     /// Sends the unsent offsets and returns the request id. An empty commit is sent too, because
     /// its response follows those of all earlier commits.
     fn commit(&mut self, stream: &JoinStream) -> u64 {
-        let offsets = self.membership.take_commit();
+        let offsets = self.take_commit();
         self.send_commit(stream, offsets)
     }
 
@@ -472,11 +509,52 @@ impl Session {
         request_id
     }
 
+    /// Applies an assignment, except for the partitions whose finished events must be loaded first.
+    fn on_assignment(
+        &mut self,
+        stream: &JoinStream,
+        assigned: Vec<v1::AssignedPartition>,
+    ) -> Option<LoadingAssignment> {
+        let (mut ready, mut to_load, mut foreign) = (Vec::new(), Vec::new(), Vec::new());
+        let mut has_first_offsets = false;
+        for assigned in assigned {
+            match self.memberships.iter().find(|it| it.topic() == assigned.topic) {
+                Some(topic) if topic.must_load_finished(&assigned) => to_load.push(assigned),
+                Some(topic) => {
+                    has_first_offsets |= topic.first_offset(&assigned).is_some();
+                    ready.push(assigned);
+                }
+                // Inherited from a process that read other topics under the same static id.
+                None => {
+                    let v1::AssignedPartition { topic, partition, epoch, .. } = assigned;
+                    foreign.push(v1::OwnedPartition { topic, partition, epoch });
+                }
+            }
+        }
+        stream.release(foreign);
+        self.memberships.iter().for_each(|membership| membership.apply_assignment(&ready));
+        if has_first_offsets {
+            self.commit(stream);
+        }
+        _ = self.joins.send(Ok(()));
+        if to_load.is_empty() {
+            return None;
+        }
+        let (admin, group) = (self.client.admin(), self.settings.group.clone());
+        Some(Box::pin(async move {
+            let loading = finished::load(&admin, &group, &to_load);
+            let loaded = tokio::time::timeout(LOAD_TIMEOUT, loading).await;
+            let finished = loaded.ok().and_then(Result::ok).unwrap_or_else(|| {
+                tracing::warn!(group, "cannot load which events are finished; some may repeat");
+                FinishedByPartition::new()
+            });
+            ready.extend(to_load);
+            (ready, finished)
+        }))
+    }
+
     fn on_response(&mut self, response: v1::JoinResponse) {
         match response.message {
-            Some(Response::Assignment(assignment)) => {
-                self.membership.apply_assignment(&assignment.partitions);
-            }
             Some(Response::Heartbeat(heartbeat)) => {
                 if let Some(sent_at) = self.unacked_heartbeats.remove(&heartbeat.sequence) {
                     self.unacked_heartbeats.retain(|sequence, _| *sequence > heartbeat.sequence);
@@ -488,22 +566,23 @@ impl Session {
                 let error = committed.error.as_ref().map(Refusal::from_detail);
                 if let Some(refusal) = &error {
                     tracing::warn!(%refusal, "offsets were not committed; retrying");
-                    self.membership.mark_unsent();
+                    self.for_each_topic(Membership::mark_unsent);
                 }
                 let stored = |commit: &(u64, _)| commit.0 <= committed.request_id;
                 for (_, reply) in self.pending_commits.extract_if(.., |commit| stored(commit)) {
                     _ = reply.send(error.clone().map_or(Ok(()), Err));
                 }
             }
-            // `Joined` is only sent first, and `None` is a message type from a later version.
-            Some(Response::Joined(_)) | None => {}
+            // `Joined` is only sent first, a member that is leaving needs no assignment, and `None`
+            // is a message type from a later version.
+            Some(Response::Joined(_) | Response::Assignment(_)) | None => {}
         }
     }
 
     /// Commits and leaves. A static member only disconnects, so that it gets its partitions back if
     /// it returns.
     async fn leave(&mut self, stream: &mut JoinStream) {
-        self.membership.stop_delivery();
+        self.for_each_topic(Membership::stop_delivery);
         let request_id = self.commit(stream);
         let (stored_tx, stored) = oneshot::channel();
         self.pending_commits.push((request_id, stored_tx));

@@ -2,6 +2,9 @@
 //! that is not done.
 
 use std::collections::VecDeque;
+use std::ops::Range;
+
+use super::finished::{Anchor, FinishedOffsets};
 
 /// The state of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,15 +32,47 @@ struct Entry {
 pub(super) struct Tracker {
     /// The offset after the last event delivered.
     position: Option<i64>,
-    /// The deliveries from the first one that is not done, in offset order.
+    /// The deliveries from the first one that is not done, in offset order. Adjacent ones that are
+    /// done are merged, so the length follows the number of unfinished events.
     entries: VecDeque<Entry>,
     /// The number of events in `entries`.
     unacked: usize,
     /// The number of entries being handled.
     handling: usize,
+    /// The offsets that the partition's previous owner has finished.
+    inherited: Vec<Range<i64>>,
+    /// The last event that commits may list as finished. Only a worker sets it.
+    anchor: Option<Anchor>,
 }
 
 impl Tracker {
+    /// Takes over the events that the partition's previous owner has finished.
+    pub(super) fn inherit(&mut self, finished: FinishedOffsets) {
+        self.inherited = finished.ranges;
+        self.anchor_at(finished.anchor);
+    }
+
+    /// Returns whether the previous owner has finished the event at `offset`.
+    pub(super) fn is_inherited(&self, offset: i64) -> bool {
+        let index = self.inherited.partition_point(|range| range.end <= offset);
+        self.inherited.get(index).is_some_and(|range| range.contains(&offset))
+    }
+
+    pub(super) fn anchor_at(&mut self, anchor: Anchor) {
+        self.anchor = self.anchor.max(Some(anchor));
+    }
+
+    /// Returns the finished events beyond the committable offset, if there are any to list.
+    pub(super) fn finished(&self) -> Option<FinishedOffsets> {
+        let (anchor, position) = self.anchor.zip(self.position)?;
+        let ends = self.entries.iter().skip(1).map(|entry| entry.first).chain([position]);
+        let done = self.entries.iter().zip(ends).filter(|(it, _)| it.state == EntryState::Done);
+        let done = done.map(|(entry, end)| entry.first..end.min(anchor.offset + 1));
+        let unread = self.inherited.iter().map(|range| range.start.max(position)..range.end);
+        let ranges: Vec<_> = done.chain(unread).filter(|range| !range.is_empty()).collect();
+        (!ranges.is_empty()).then_some(FinishedOffsets { ranges, anchor })
+    }
+
     /// Records the delivery of `events` events with offsets `first..=last`. Deliveries must be in
     /// offset order.
     pub(super) fn delivered(&mut self, first: i64, last: i64, events: usize) {
@@ -63,10 +98,24 @@ impl Tracker {
     /// Marks the entry that starts at `first` as done, even if it was dropped earlier.
     pub(super) fn done(&mut self, first: i64) {
         self.set(first, EntryState::Done);
-        while let Some(entry) = self.entries.front().filter(|entry| entry.state == EntryState::Done)
-        {
+        let index = self.entries.partition_point(|entry| entry.first < first);
+        self.merge_if_done(index + 1);
+        self.merge_if_done(index);
+        if let Some(entry) = self.entries.pop_front_if(|entry| entry.state == EntryState::Done) {
             self.unacked -= entry.events;
-            self.entries.pop_front();
+        }
+    }
+
+    /// Merges the entry at `index` into the one before it, if both are done.
+    fn merge_if_done(&mut self, index: usize) {
+        let is_done =
+            |index| self.entries.get(index).is_some_and(|it| it.state == EntryState::Done);
+        if index > 0
+            && is_done(index - 1)
+            && is_done(index)
+            && let Some(merged) = self.entries.remove(index)
+        {
+            self.entries[index - 1].events += merged.events;
         }
     }
 
@@ -163,6 +212,23 @@ mod tests {
         assert_eq!(tracker.committable(), Some(3));
         tracker.done(3);
         assert_eq!(tracker.committable(), Some(9));
+    }
+
+    #[test]
+    fn finished_events_are_merged_and_pass_from_owner_to_owner() {
+        let mut first = Tracker::default();
+        (0..8).for_each(|offset| first.delivered(offset, offset, 1));
+        first.anchor_at(Anchor { offset: 7, checksum: 0 });
+        first.skip_to(10);
+        [1, 3, 2, 7, 6].into_iter().for_each(|offset| first.done(offset));
+        assert_eq!((first.entries.len(), first.unacked()), (5, 8));
+        assert_eq!(first.finished().unwrap().ranges, [1..4, 6..8], "nothing beyond the anchor");
+
+        let mut second = Tracker::default();
+        second.inherit(first.finished().unwrap());
+        assert!((0..10).filter(|offset| second.is_inherited(*offset)).eq([1, 2, 3, 6, 7]));
+        second.delivered(0, 0, 1);
+        assert_eq!(second.finished(), first.finished());
     }
 
     #[test]

@@ -10,8 +10,8 @@ use super::{Delivery, GroupConsumerBuilder, GroupEvents};
 use crate::error::ConsumeError;
 
 impl GroupConsumerBuilder {
-    /// Joins the group as a member whose offsets are committed only by
-    /// [`Transaction::send_offsets`](crate::Transaction::send_offsets), never in the background.
+    /// Joins the group as a member whose events are committed only by
+    /// [`Transaction::send_offsets`](crate::Transaction::send_offsets), unless it skips them.
     pub async fn subscribe_transactional(self) -> Result<TransactionalEvents, ConsumeError> {
         Ok(TransactionalEvents { events: self.join(true).await?, deferred: None })
     }

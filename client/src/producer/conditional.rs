@@ -2,16 +2,16 @@
 //! them.
 
 use highwater_proto::v1;
-use tonic::Code;
 
 use super::conditional_writer::ConditionalWriter;
 use super::{HeldOutput, Producer};
-use crate::error::{Refusal, SendError, reason};
+use crate::error::SendError;
 use crate::event::Event;
 use crate::record::{Ack, Record};
+use crate::spans::PublishSpan;
 
 /// The conditions of one batch, as the application states them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Conditions {
     pub(super) expected_offset: Option<i64>,
     pub(super) fence: Option<String>,
@@ -76,6 +76,9 @@ impl Producer {
     /// Concurrent calls are pipelined in the order in which they are first polled. Dropping the
     /// future does not cancel a batch that is already queued.
     ///
+    /// In an exactly-once handler, the events become part of its transaction. They keep their order
+    /// and share a partition, but another producer's events may lie between them.
+    ///
     /// # Errors
     /// Before anything is sent: `TOO_LARGE` above 4 MiB, and `SEVERAL_PARTITIONS` if the events'
     /// keys select different partitions. Events without a key go with the others.
@@ -104,11 +107,8 @@ impl Producer {
 
     fn conditional_writer(&self) -> Result<&ConditionalWriter, SendError> {
         let plain = &self.handle.0;
-        if HeldOutput::current(plain.client()).is_some() {
-            let text =
-                "an exactly-once handler's events are already atomic, and cannot have conditions";
-            let refusal = Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, text);
-            return Err(SendError::NotInTransaction(refusal));
+        if let Some(output) = HeldOutput::current(plain.client()) {
+            return Err(output.reject_conditions());
         }
         if plain.is_closed() {
             return Err(SendError::Closed);
@@ -175,9 +175,21 @@ impl ConditionalSend<'_> {
     }
 
     /// Returns one acknowledgement for each record.
-    async fn write(self, records: Vec<Record>) -> Result<Vec<Ack>, SendError> {
+    async fn write(self, mut records: Vec<Record>) -> Result<Vec<Ack>, SendError> {
+        let plain = &self.producer.handle.0;
+        if self.conditions == Conditions::default()
+            && let Some(output) = HeldOutput::current(plain.client())
+        {
+            let topic = self.producer.topic();
+            let spans: Vec<_> =
+                records.iter_mut().map(|it| PublishSpan::begin(topic, it)).collect();
+            let held = async { output.hold(plain, &records).await?.await }.await;
+            let outcome = held.as_ref().map(|ack| (ack.partition, ack.offset));
+            spans.into_iter().for_each(|span| span.end(outcome));
+            return Ok(vec![held?; records.len()]);
+        }
         let writer = self.producer.conditional_writer()?;
-        let written = writer.write(&self.producer.handle.0, records, self.conditions).await;
+        let written = writer.write(plain, records, self.conditions).await;
         written.map_err(SendError::into_condition_error)
     }
 }

@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
-use highwater_proto::batch::{BatchBuilder, BatchLimits};
-use highwater_proto::partitioner::partition_for_key;
+use highwater_proto::batch::{BatchBuilder, BatchError, BatchLimits};
 
 use super::completion::{BatchAck, Completion, Ticket};
+use super::conditional::Conditions;
 use super::held_records::{HeldRecord, HeldRecords};
 use super::incarnations::Incarnations;
 use super::settings::Settings;
-use super::shared::no_such_partition;
+use super::shared::whole_batches::batch_partition;
 use crate::client::Client;
 use crate::error::SendError;
 use crate::metadata::TopicView;
@@ -71,15 +71,29 @@ impl HeldOutput {
         self.records.take()
     }
 
-    /// Holds a record, first looking up its topic unless the cached metadata accepts it.
+    /// Returns what the attempt did that no exactly-once handler can do, if anything.
+    pub(crate) fn misuse(&self) -> Option<&'static str> {
+        self.records.misuse()
+    }
+
+    /// Returns the error for a publish with conditions.
+    pub(super) fn reject_conditions(&self) -> SendError {
+        self.records.reject(
+            "an exactly-once handler cannot publish with an expected offset, a fence or an \
+             idempotency key: remove the condition or .exactly_once()",
+        )
+    }
+
+    /// Holds records for one partition, all or none. It first looks up their topic, unless the
+    /// cached metadata accepts them.
     pub(super) async fn hold(
         &self,
         producer: &Incarnations,
-        record: &Record,
+        records: &[Record],
     ) -> Result<Ticket, SendError> {
         let (settings, shared) = (producer.settings(), &self.client.shared);
         let cached = shared.metadata.cached(&settings.topic);
-        let partition = match cached.map(|view| self.check(settings, &view, record)) {
+        let partition = match cached.map(|view| self.check(settings, &view, records)) {
             Some(Ok(partition)) => partition,
             None | Some(Err(_)) => {
                 let deadline = shared.env.now() + settings.delivery_timeout;
@@ -87,74 +101,76 @@ impl HeldOutput {
                     topic::find(&self.client, &settings.topic, settings.topic_wait, deadline).await;
                 let view =
                     found.map_err(|error| SendError::Unroutable(error.into_not_written()))?;
-                self.check(settings, &view, record)?
+                self.check(settings, &view, records)?
             }
         };
-        self.push(producer, record, partition)
+        self.push(producer, records, partition)
     }
 
-    /// Holds a record without waiting.
+    /// Holds records without waiting.
     pub(super) fn try_hold(
         &self,
         producer: &Incarnations,
-        record: &Record,
+        records: &[Record],
     ) -> Result<Ticket, SendError> {
         let settings = producer.settings();
         let cached = producer.client().shared.metadata.cached(&settings.topic);
         let checked =
-            cached.map_or(Err(SendError::Full), |view| self.check(settings, &view, record));
+            cached.map_or(Err(SendError::Full), |view| self.check(settings, &view, records));
         let partition = checked.inspect_err(|_| producer.current().request_lookup())?;
-        self.push(producer, record, partition)
+        self.push(producer, records, partition)
     }
 
-    /// Checks that the topic accepts the record, and returns its partition.
+    /// Checks that the topic accepts the records, and returns their partition.
     fn check(
         &self,
         settings: &Settings,
         view: &TopicView,
-        record: &Record,
+        records: &[Record],
     ) -> Result<u32, SendError> {
+        if records.is_empty() {
+            return Err(SendError::InvalidRecord { source: Arc::new(BatchError::Empty) });
+        }
         let count = view.partitions();
-        let partition = match (record.partition.or(settings.partition), &record.key) {
-            (Some(partition), _) => partition,
-            (None, Some(key)) => partition_for_key(key, count.max(1)),
-            (None, None) => self.client.shared.env.random_below(count),
-        };
-        if partition >= count {
-            return Err(no_such_partition(&settings.topic, partition, count));
+        let partition = batch_partition(settings, count, records, &Conditions::default())?;
+        for record in records {
+            let (bytes, bytes_max) = (record.payload_bytes(), view.record_bytes_max);
+            if bytes > bytes_max {
+                return Err(SendError::TooLarge { bytes, bytes_max });
+            }
+            let headers: Vec<(&str, Option<&[u8]>)> = record
+                .headers
+                .iter()
+                .map(|header| (&*header.key, header.value.as_deref()))
+                .collect();
+            let mut builder = BatchBuilder::new(Compression::None);
+            builder.set_topic_limits(BatchLimits::for_records(bytes_max));
+            let timestamp_ms = record.timestamp_ms.unwrap_or_default();
+            builder
+                .push(timestamp_ms, record.key.as_deref(), record.value.as_deref(), &headers)
+                .map_err(|error| SendError::InvalidRecord { source: Arc::new(error) })?;
         }
-        let (bytes, bytes_max) = (record.payload_bytes(), view.record_bytes_max);
-        if bytes > bytes_max {
-            return Err(SendError::TooLarge { bytes, bytes_max });
-        }
-        let headers: Vec<(&str, Option<&[u8]>)> =
-            record.headers.iter().map(|header| (&*header.key, header.value.as_deref())).collect();
-        let mut builder = BatchBuilder::new(Compression::None);
-        builder.set_topic_limits(BatchLimits::for_records(bytes_max));
-        let timestamp_ms = record.timestamp_ms.unwrap_or_default();
-        builder
-            .push(timestamp_ms, record.key.as_deref(), record.value.as_deref(), &headers)
-            .map_err(|error| SendError::InvalidRecord { source: Arc::new(error) })?;
-        Ok(partition)
+        Ok(partition.unwrap_or_else(|| self.client.shared.env.random_below(count)))
     }
 
-    /// Adds a checked record, and returns a ticket that has already resolved.
+    /// Adds checked records, and returns a ticket that has already resolved.
     fn push(
         &self,
         producer: &Incarnations,
-        record: &Record,
+        records: &[Record],
         partition: u32,
     ) -> Result<Ticket, SendError> {
         if producer.is_closed() {
             return Err(SendError::Closed);
         }
         let now_ms = self.client.shared.env.wall_ms();
-        let (settings, mut record) =
-            (producer.settings(), record.clone().with_partition(partition));
-        record.timestamp_ms.get_or_insert(now_ms);
-        let record =
-            HeldRecord { topic: settings.topic.clone(), compression: settings.compression, record };
-        self.records.push(record)?;
+        let settings = producer.settings();
+        let held = records.iter().map(|record| {
+            let mut record = record.clone().with_partition(partition);
+            record.timestamp_ms.get_or_insert(now_ms);
+            HeldRecord { topic: settings.topic.clone(), compression: settings.compression, record }
+        });
+        self.records.push(held.collect())?;
         let completion = Arc::new(Completion::default());
         completion.complete(Ok(BatchAck {
             partition,

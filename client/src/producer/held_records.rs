@@ -34,10 +34,23 @@ struct State {
     records: Vec<HeldRecord>,
     bytes: usize,
     has_ended: bool,
+    misuse: Option<&'static str>,
 }
 
 impl HeldRecords {
-    pub(super) fn push(&self, record: HeldRecord) -> Result<(), SendError> {
+    /// Records a call that no exactly-once handler can make, and returns its error.
+    pub(super) fn reject(&self, misuse: &'static str) -> SendError {
+        self.0.lock().misuse = Some(misuse);
+        let refusal = Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, misuse);
+        SendError::NotInTransaction(refusal)
+    }
+
+    pub(super) fn misuse(&self) -> Option<&'static str> {
+        self.0.lock().misuse
+    }
+
+    pub(super) fn push(&self, records: Vec<HeldRecord>) -> Result<(), SendError> {
+        let bytes: usize = records.iter().map(HeldRecord::bytes).sum();
         let rejected = |reason, text| {
             SendError::NotInTransaction(Refusal::local(reason, Code::FailedPrecondition, text))
         };
@@ -46,12 +59,12 @@ impl HeldRecords {
             let text = "the handler has already returned; await the tasks that publish for it";
             return Err(rejected(reason::INVALID_TRANSACTION_STATE, text.to_owned()));
         }
-        if state.bytes + record.bytes() > OUTPUT_BYTES_MAX {
+        if state.bytes + bytes > OUTPUT_BYTES_MAX {
             let text = format!("one attempt may publish at most {OUTPUT_BYTES_MAX} bytes");
             return Err(rejected(reason::TOO_LARGE, text));
         }
-        state.bytes += record.bytes();
-        state.records.push(record);
+        state.bytes += bytes;
+        state.records.extend(records);
         Ok(())
     }
 

@@ -318,7 +318,7 @@ impl Producer {
     async fn admit(&self, record: Record, span: PublishSpan) -> Result<Ticket, SendError> {
         // The slow paths are boxed, so that they do not enlarge the future of every send.
         let admitted = if let Some(output) = HeldOutput::current(self.handle.0.client()) {
-            Box::pin(output.hold(&self.handle.0, &record)).await
+            Box::pin(output.hold(&self.handle.0, std::slice::from_ref(&record))).await
         } else {
             let shared = self.handle.0.current();
             match shared.admit_if_ready(&record) {
@@ -371,7 +371,10 @@ impl Producer {
         let mut record = record.into();
         let span = PublishSpan::begin(self.topic(), &mut record);
         if let Some(output) = HeldOutput::current(self.handle.0.client()) {
-            return Self::attach_span(span, output.try_hold(&self.handle.0, &record));
+            return Self::attach_span(
+                span,
+                output.try_hold(&self.handle.0, std::slice::from_ref(&record)),
+            );
         }
         let shared = self.handle.0.current();
         let cost = shared.cost_of(&record);

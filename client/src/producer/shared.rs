@@ -3,7 +3,7 @@
 //! Admitting an event charges it to the budget of unacknowledged bytes, appends it to its
 //! partition's queue and wakes the driver.
 
-mod whole_batches;
+pub(super) mod whole_batches;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};

@@ -39,7 +39,7 @@ impl SchemaRoutes {
         !self.types.is_empty() && event.framed_value().is_some()
     }
 
-    /// Returns the type whose schema matches the event's, or else what to do with the event.
+    /// Returns the type whose schema matches the event's, if any. An error is the event's outcome.
     ///
     /// Protobuf matches by the message's full name. JSON matches by the schema's `title` or, if no
     /// title does, by its subject.
@@ -47,8 +47,8 @@ impl SchemaRoutes {
         &self,
         client: &Client,
         event: &Event,
-    ) -> Result<&str, Outcome> {
-        let framed = event.framed_value().ok_or(Outcome::Skip)?;
+    ) -> Result<Option<&str>, Outcome> {
+        let Some(framed) = event.framed_value() else { return Ok(None) };
         let key = framed.schema;
         let cell = self.writers.cell(&client.shared.metadata, &event.topic, key);
         let writer = cell.get_or_try_init(|| self.fetch(client, &event.topic, key)).await.map_err(
@@ -76,8 +76,8 @@ impl SchemaRoutes {
         };
         let matching: Vec<&str> = matching.iter().map(|at| &*self.types[*at].0).collect();
         match matching[..] {
-            [] => Err(Outcome::Skip),
-            [event_type] => Ok(event_type),
+            [] => Ok(None),
+            [event_type] => Ok(Some(event_type)),
             _ => Err(Outcome::DeadLetter(format!(
                 "it has no ce_type, and its schema {key} matches several handlers: {}",
                 matching.join(", ")

@@ -6,9 +6,10 @@ use tokio::time::Instant;
 
 use super::Outcome;
 use super::attribution::{FailureAttribution, TrackedEvent};
-use super::executor::{Job, KeyedExecutor};
+use super::executor::KeyedExecutor;
 use super::ledger::{Disposition, Finished};
 use crate::breaker::CallOutcome;
+use crate::group::Delivery;
 use crate::producer::{HeldOutput, HeldRecord};
 use crate::record::Event;
 
@@ -49,23 +50,31 @@ impl<'a> Attempts<'a> {
 
 impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     /// Calls the handler once. Returns its outcome and whether a failure counts against the event,
-    /// or `None` if the partition was lost.
+    /// or `None` if the event is left to the partition's next owner.
     pub(super) async fn attempt(
-        self: &Arc<Self>,
-        job: &Job,
+        &self,
+        delivery: &Delivery,
         event: &Arc<Event>,
         history: &mut Attempts<'_>,
     ) -> Option<(Outcome, bool)> {
         let env = &self.runner.client.shared.env;
-        let (permit, slot) = self.runner.admit().await;
-        // The partition may have been lost during the wait.
-        if self.is_lost(job) {
-            return None;
+        let unhandled = self.runner.unhandled_outcome(event);
+        if let Some(outcome) = self.unless_leaving(delivery, unhandled).await? {
+            history.attempts += 1;
+            history.backoff_steps += 1;
+            return Some((outcome, true));
         }
+        let admitted = self.runner.admit(history.last_counted_at.is_some());
+        let (permit, slot) = self.unless_leaving(delivery, admitted).await?;
         history.attempts += 1;
         let started = env.now();
         let output = self.ledger.is_some().then(|| HeldOutput::new(&self.runner.client));
         let outcome = self.runner.call(event, history.attempts, output.clone()).await;
+        let outcome = match (outcome, output.as_ref().and_then(|output| output.misuse())) {
+            // Every retry would fail too.
+            (Outcome::Retry(_), Some(misuse)) => Outcome::Fatal(misuse.to_owned()),
+            (outcome, _) => outcome,
+        };
         history.output = output.map(|output| output.take()).unwrap_or_default();
         drop(slot);
         let now = env.now();
@@ -77,11 +86,14 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             history.backoff_steps += u32::from(failed);
             return Some((outcome, true));
         };
+        let is_among_successes = history.tracked.has_seen_success_since_failure();
         let is_at_fault = failed && history.tracked.record_failure();
         let is_counted = history.last_counted_at.is_some_and(|at| now - at < breaker.window());
         let call_outcome = match failed {
             false => CallOutcome::Success,
-            true if is_at_fault && is_counted => CallOutcome::RepeatedFailure,
+            true if is_among_successes || (is_at_fault && is_counted) => {
+                CallOutcome::RepeatedFailure
+            }
             true => CallOutcome::Failure,
         };
         if call_outcome == CallOutcome::Failure {

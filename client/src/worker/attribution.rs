@@ -27,13 +27,15 @@ pub(super) struct FailureAttribution {
 pub(super) struct TrackedEvent<'a> {
     /// The logical time of the event's first failure.
     since: Option<u64>,
+    /// The logical time of its latest failure.
+    latest: Option<u64>,
     attribution: &'a FailureAttribution,
 }
 
 impl FailureAttribution {
     /// Starts tracking an event.
     pub(super) fn track(&self) -> TrackedEvent<'_> {
-        TrackedEvent { since: None, attribution: self }
+        TrackedEvent { since: None, latest: None, attribution: self }
     }
 
     fn next(&self) -> u64 {
@@ -47,10 +49,16 @@ impl TrackedEvent<'_> {
         self.attribution.last_success.fetch_max(self.attribution.next(), SeqCst);
     }
 
+    /// Returns whether an event has succeeded since this one last failed.
+    pub(super) fn has_seen_success_since_failure(&self) -> bool {
+        self.latest.is_some_and(|latest| self.attribution.last_success.load(SeqCst) > latest)
+    }
+
     /// Records a failure. Returns true if the event is at fault.
     pub(super) fn record_failure(&mut self) -> bool {
         let mut failing = self.attribution.failing.lock();
-        let since = *self.since.get_or_insert_with(|| self.attribution.next());
+        let now = *self.latest.insert(self.attribution.next());
+        let since = *self.since.get_or_insert(now);
         failing.insert(since);
         failing.len() == 1 || self.attribution.last_success.load(SeqCst) > since
     }

@@ -26,8 +26,8 @@ const TRANSACTION_EVENTS_MAX: usize = 10_000;
 /// How many transactions in a row may fail with an error that is not retriable. The worker then
 /// dead-letters the event at fault, or stops if there is none.
 const PERMANENT_FAILURES_MAX: u32 = 6;
-/// The interval at which the events of lost partitions are discarded while none is ready.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which the events of revoked partitions are discarded while none is ready.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a worker that has abandoned its handlers may take to commit the finished events.
 const LAST_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -78,7 +78,7 @@ impl<S: Send + Sync + 'static> Committer<S> {
         self.executor.ledger.as_ref().expect("a committer's worker has a ledger")
     }
 
-    /// Commits until the worker's readers, which hold the receivers of `reading`, have ended.
+    /// Commits until the worker's reader, which holds the receiver of `reading`, has ended.
     pub(super) async fn run(mut self, reading: watch::Sender<()>) {
         let executor = Arc::clone(&self.executor);
         tokio::select! {

@@ -3,20 +3,19 @@
 //! Each key with events in progress has a queue that one task handles in order. `attempt` calls the
 //! handlers, and the group session commits the acknowledged offsets. An exactly-once worker passes
 //! finished events to its `ledger` instead.
+//!
+//! The worker reads while it is short of events that a handler could take. Events that wait for
+//! their key or for a retry count only towards its memory limits, so they keep no handler idle.
 
-use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
-
-use bytes::Bytes;
-use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::attempt::Attempts;
 use super::attribution::FailureAttribution;
-use super::dead_letter::{DeadLetterError, is_for_another_group, send_to_dead_letter};
+use super::dead_letter::{DeadLetterError, send_to_dead_letter};
 use super::inbox::EventId;
+use super::key_queues::{Job, KeyQueues};
 use super::ledger::{Disposition, Finished, Ledger};
+use super::load::{Load, Share};
 use super::runner::{Phase, Runner, location_of};
 use super::{Outcome, WorkerError};
 use crate::breaker::{BreakerState, CircuitBreaker};
@@ -26,187 +25,177 @@ use crate::producer::{HeldOutput, Producer};
 use crate::record::Event;
 use crate::tasks::Task;
 
-/// The topic, partition and key whose events are handled in order.
-pub(super) type OrderingKey = (Arc<str>, u32, Bytes);
-
-/// Identifies an event across deliveries: topic, topic id, partition and offset.
-type EventKey = (Arc<str>, Option<Arc<str>>, u32, i64);
-
-/// The events in progress, each with its redeliveries. A partition that is lost and regained
-/// redelivers events that are still being handled.
-pub(super) type EventsInProgress = Mutex<HashMap<EventKey, Vec<Delivery>>>;
-
-/// An event in progress, with its permit.
-pub(super) struct Job {
-    delivery: Delivery,
-    event_key: EventKey,
-    _permit: OwnedSemaphorePermit,
-}
+/// The number and size of the events in progress at which the worker stops reading.
+const HELD_EVENTS_MAX: usize = 10_000;
+const HELD_BYTES_MAX: usize = 64 << 20;
 
 /// The state that the tasks of a consumer group's worker share.
 pub(super) struct KeyedExecutor<S> {
     pub(super) runner: Arc<Runner<S>>,
     pub(super) failures_max: u32,
     pub(super) dead_letter_producer: Producer,
-    pub(super) key_queues: Mutex<HashMap<OrderingKey, VecDeque<Job>>>,
-    pub(super) events: EventsInProgress,
+    /// The number of runnable events at which the worker stops reading.
+    pub(super) runnable_max: usize,
+    pub(super) queues: KeyQueues,
     pub(super) attribution: FailureAttribution,
     /// The events that await their transaction. Only an exactly-once worker has it.
     pub(super) ledger: Option<Ledger>,
 }
 
 impl<S: Send + Sync + 'static> KeyedExecutor<S> {
-    /// Waits for a permit for one more event. No events are accepted while the breaker blocks
-    /// calls, or while the ledger is full.
-    pub(super) async fn reserve(&self) -> OwnedSemaphorePermit {
+    /// Waits until the worker may read another event.
+    pub(super) async fn wait_for_room(&self) {
         if let Some(ledger) = &self.ledger {
             ledger.wait_for_room().await;
         }
-        if let Some(breaker) = &self.runner.breaker {
-            let env = &self.runner.client.shared.env;
-            // Wait until the breaker allows calls. The permit itself is not needed.
-            drop(breaker.permit(|| env.now()).await);
+        let has_room = |load: &Load| load.runnable < self.runnable_max && !self.is_full(load);
+        self.runner.load.wait_for(has_room).await;
+    }
+
+    /// Returns whether a memory limit is reached. However large the events are, there is room to
+    /// occupy every handler.
+    fn is_full(&self, load: &Load) -> bool {
+        load.events >= self.runnable_max
+            && (load.events >= HELD_EVENTS_MAX || load.bytes >= HELD_BYTES_MAX)
+    }
+
+    /// Logs a warning if a memory limit keeps handlers idle.
+    pub(super) fn warn_if_full(&self) {
+        let load = self.runner.load.get();
+        let is_full = self.is_full(&load) || self.ledger.as_ref().is_some_and(Ledger::is_full);
+        if is_full && self.runner.running.available_permits() > 0 {
+            tracing::warn!(
+                group = self.runner.group,
+                events = load.events,
+                "the worker has paused reading, because the events that wait for a retry or for an earlier event fill its memory limit"
+            );
         }
-        let permit = Arc::clone(&self.runner.in_progress).acquire_owned().await;
-        permit.expect("the semaphore is never closed")
     }
 
     /// Returns whether any event is in progress or awaits its transaction, or the breaker has
     /// paused consumption.
     pub(super) fn is_busy(&self) -> bool {
         let is_closed = |breaker: &Arc<CircuitBreaker>| breaker.state() == BreakerState::Closed;
-        !self.events.lock().is_empty()
+        self.runner.load.get().events > 0
             || !self.ledger.as_ref().is_none_or(Ledger::is_empty)
             || !self.runner.breaker.as_ref().is_none_or(is_closed)
     }
 
     /// Starts handling an event, or appends it to its key's queue.
-    pub(super) fn dispatch(self: &Arc<Self>, delivery: Delivery, permit: OwnedSemaphorePermit) {
+    pub(super) fn dispatch(self: &Arc<Self>, delivery: Delivery) {
         if let Some(ledger) = &self.ledger {
             ledger.register(&delivery);
         }
-        if !self.runner.routes.accepts(&delivery)
-            || is_for_another_group(&delivery, &self.runner.group)
-        {
-            return self.complete([delivery], Finished::without_output(Disposition::Skipped));
+        if self.runner.skips(&delivery, &self.runner.group) {
+            let skipped = Arc::new(Finished::without_output(Disposition::Skipped));
+            self.count(&skipped);
+            return self.complete(delivery, &skipped);
         }
-        let key = delivery.key.clone();
-        let topic = delivery.topic.clone();
-        let event_key = (topic, delivery.topic_id(), delivery.partition, delivery.offset);
-        let mut events = self.events.lock();
-        if let Some(redeliveries) = events.get_mut(&event_key) {
-            // A redelivery of an event in progress is acknowledged together with the original.
-            return redeliveries.push(delivery);
+        if let Some(first) = self.queues.push(Job::new(delivery, &self.runner.load)) {
+            let task = Arc::clone(self).run_key_queue(first, self.runnable());
+            self.runner.spawn(Task::WorkerKeyQueue, task);
         }
-        events.insert(event_key.clone(), Vec::new());
-        drop(events);
-        let job = Job { delivery, event_key, _permit: permit };
-        // Without a key there is no order to keep.
-        let Some(key) = key else {
-            return self.start(move |executor| async move { executor.handle(job).await });
-        };
-        let key = (job.delivery.topic.clone(), job.delivery.partition, key);
-        let mut queues = self.key_queues.lock();
-        if let Some(waiting) = queues.get_mut(&key) {
-            waiting.push_back(job);
-            return;
-        }
-        queues.insert(key.clone(), VecDeque::new());
-        drop(queues);
-        self.start(move |executor| async move { executor.run_key_queue(key, job).await });
     }
 
-    fn start<W, F>(self: &Arc<Self>, work: W)
-    where
-        W: FnOnce(Arc<Self>) -> F + Send + 'static,
-        F: Future<Output = ()> + Send + 'static,
-    {
-        let executor = Arc::clone(self);
-        self.runner.spawn(Task::WorkerKeyQueue, async move {
-            tokio::select! {
-                () = work(Arc::clone(&executor)) => {}
-                () = executor.runner.wait_for_phase(Phase::Abandoned) => {
-                    executor.key_queues.lock().clear();
-                }
-            }
-        });
+    fn runnable(&self) -> Share {
+        self.runner.load.add(Load { runnable: 1, ..Load::default() })
     }
 
-    async fn run_key_queue(self: &Arc<Self>, key: OrderingKey, first: Job) {
-        let mut next = Some(first);
-        while let Some(job) = next {
-            self.handle(job).await;
-            // Later events must not overtake the one that stopped the worker.
-            if *self.runner.phase.borrow() == Phase::Abandoned {
-                return;
+    async fn run_key_queue(self: Arc<Self>, first: Job, runnable: Share) {
+        let (key, mut runnable) = (first.key(), Some(runnable));
+        let mut last = None;
+        for job in std::iter::once(first).chain(std::iter::from_fn(|| self.queues.pop(&key))) {
+            let identity = (job.topic_id.clone(), Arc::new(job.delivery.event().clone()));
+            // A partition that is lost and regained redelivers the event that was being handled.
+            if let Some((_, finished)) = last.as_ref().filter(|(last, _)| *last == identity) {
+                self.complete(job.delivery, finished);
+                continue;
             }
-            let mut queues = self.key_queues.lock();
-            next = queues.get_mut(&key).and_then(VecDeque::pop_front);
-            if next.is_none() {
-                queues.remove(&key);
+            runnable.get_or_insert_with(|| self.runnable());
+            let finished = tokio::select! {
+                biased;
+                () = self.runner.wait_for_phase(Phase::Abandoned) => None,
+                finished = self.handle(&job.delivery, &identity.1, &mut runnable) => finished,
+            };
+            if let Some(finished) = finished.map(Arc::new) {
+                self.count(&finished);
+                self.complete(job.delivery, &finished);
+                last = Some((identity, finished));
+            } else if let Some((ledger, claim)) = self.ledger.as_ref().zip(job.delivery.claim()) {
+                ledger.give_up(claim);
             }
         }
     }
 
-    /// Completes every delivery of a finished event.
-    fn finish(&self, job: Job, finished: Finished) {
-        let redeliveries = self.events.lock().remove(&job.event_key);
-        self.complete(redeliveries.into_iter().flatten().chain([job.delivery]), finished);
-    }
-
-    /// Acknowledges the deliveries of one event, or leaves that to its transaction.
-    fn complete(&self, deliveries: impl IntoIterator<Item = Delivery>, finished: Finished) {
-        let Some(ledger) = &self.ledger else {
+    /// Counts a finished event, or leaves that to its transaction.
+    fn count(&self, finished: &Finished) {
+        if self.ledger.is_none() {
             finished.disposition.count(&mut self.runner.stats.lock());
-            return deliveries.into_iter().for_each(Delivery::ack);
+        }
+    }
+
+    /// Acknowledges a delivery, or leaves that to its transaction.
+    fn complete(&self, delivery: Delivery, finished: &Arc<Finished>) {
+        match self.ledger.as_ref().zip(delivery.claim()) {
+            Some((ledger, claim)) => ledger.finish(claim, finished),
+            None => delivery.ack(),
+        }
+    }
+
+    /// Awaits `future`, unless the event is left to its partition's next owner, because the
+    /// partition is revoked or the worker stops. Both are final, so the later events with its key
+    /// are left too.
+    pub(super) async fn unless_leaving<F: Future>(
+        &self,
+        delivery: &Delivery,
+        future: F,
+    ) -> Option<F::Output> {
+        let is_leaving = || *self.runner.phase.borrow() != Phase::Running || delivery.is_revoked();
+        if is_leaving() {
+            return None;
+        }
+        let output = tokio::select! {
+            biased;
+            output = future => output,
+            () = delivery.revoked() => return None,
+            () = self.runner.wait_for_phase(Phase::Draining) => return None,
         };
-        let finished = Arc::new(finished);
-        for delivery in deliveries {
-            if let Some(claim) = delivery.claim() {
-                ledger.finish(claim, &finished);
-            }
-        }
+        (!is_leaving()).then_some(output)
     }
 
-    /// Returns whether the event's partition was lost. If so, forgets the event, which the new
-    /// owner will receive.
-    pub(super) fn is_lost(&self, job: &Job) -> bool {
-        let mut events = self.events.lock();
-        let redeliveries = events.get(&job.event_key).into_iter().flatten();
-        let is_lost = !redeliveries.chain([&job.delivery]).any(Delivery::is_owned);
-        if is_lost {
-            events.remove(&job.event_key);
-        }
-        is_lost
-    }
-
-    /// Handles one event, with retries, until it has a final outcome.
-    async fn handle(self: &Arc<Self>, job: Job) {
-        let event = Arc::new(job.delivery.event().clone());
-        let id = self.runner.inbox.as_ref().and_then(|_| EventId::of(&event));
+    /// Handles one event, with retries. Returns `None` if it stays unfinished. `runnable` is dropped
+    /// when the event has to wait for a retry.
+    async fn handle(
+        &self,
+        delivery: &Delivery,
+        event: &Arc<Event>,
+        runnable: &mut Option<Share>,
+    ) -> Option<Finished> {
+        let id = self.runner.inbox.as_ref().and_then(|_| EventId::of(event));
         let mut history = Attempts::new(&self.attribution);
         let dead_letter_reason = loop {
-            let (outcome, counts_against_event) = match self.runner.is_duplicate(id.as_ref()).await
-            {
-                Ok(true) => {
-                    return self.finish(job, Finished::without_output(Disposition::Duplicate));
+            let is_duplicate = self.unless_leaving(delivery, self.runner.is_duplicate(id.as_ref()));
+            let (outcome, counts_against_event) = match is_duplicate.await? {
+                Ok(true) => return Some(Finished::without_output(Disposition::Duplicate)),
+                Ok(false) => self.attempt(delivery, event, &mut history).await?,
+                Err(why) => {
+                    // The event stays runnable, since reading others would only fail them too.
+                    history.backoff_steps += 1;
+                    let backoff =
+                        self.runner.back_off(history.backoff_steps, "checking an event", &why);
+                    self.unless_leaving(delivery, backoff).await?;
+                    continue;
                 }
-                Ok(false) => match self.attempt(&job, &event, &mut history).await {
-                    Some(outcome) => outcome,
-                    None => return,
-                },
-                Err(why) => (Outcome::Retry(why), false),
             };
             let delay = match outcome {
                 Outcome::Done => {
                     self.runner.remember(id.as_ref()).await;
-                    return self.finish(job, history.finish(Disposition::Done, &event));
+                    return Some(history.finish(Disposition::Done, event));
                 }
-                Outcome::Skip => {
-                    return self.finish(job, history.finish(Disposition::Skipped, &event));
-                }
+                Outcome::Skip => return Some(history.finish(Disposition::Skipped, event)),
                 Outcome::Fatal(why) => {
-                    return self.runner.fail(WorkerError::Fatal { at: location_of(&event), why });
+                    self.runner.fail(WorkerError::Fatal { at: location_of(event), why });
+                    return None;
                 }
                 Outcome::DeadLetter(why) => break why,
                 Outcome::RetryAfter(delay) => delay,
@@ -226,12 +215,11 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             };
             history.output.clear();
             self.runner.stats.lock().retried += 1;
-            self.runner.wait(tokio::time::sleep(delay)).await;
+            *runnable = None;
+            self.unless_leaving(delivery, self.runner.wait(tokio::time::sleep(delay))).await?;
         };
-        match self.dead_letter(&event, &dead_letter_reason, history.attempts).await {
-            Ok(finished) => self.finish(job, finished),
-            Err(error) => self.runner.fail(error),
-        }
+        let letter = self.dead_letter(event, &dead_letter_reason, history.attempts).await;
+        letter.map_err(|error| self.runner.fail(error)).ok()
     }
 
     /// Publishes a dead letter, retrying until it succeeds or fails permanently. An exactly-once
@@ -274,6 +262,3 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         WorkerError::NotBuried { topic, at: location_of(event), error: Box::new(error) }
     }
 }
-
-/// The extension of the progress timeout that a busy worker requests.
-pub(super) const PROGRESS_EXTENSION: Duration = Duration::from_secs(60);

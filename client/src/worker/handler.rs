@@ -1,6 +1,6 @@
 //! Routes events to handlers by type, as a tower service that layers can wrap.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
 
-use super::Outcome;
+use super::{Outcome, Unhandled};
 use crate::client::Client;
 use crate::event::{self, Cause, TYPE};
 use crate::record::Event;
@@ -57,11 +57,15 @@ type Handler<S> = Box<dyn Fn(Context<S>) -> BoxFuture<'static, Outcome> + Send +
 pub(super) struct Routes<S> {
     handlers: HashMap<String, Handler<S>>,
     schemas: SchemaRoutes,
+    /// The types that are skipped without being decoded.
+    pub(super) ignored: HashSet<String>,
+    pub(super) unhandled: Unhandled,
 }
 
 impl<S> Default for Routes<S> {
     fn default() -> Self {
-        Self { handlers: HashMap::new(), schemas: SchemaRoutes::default() }
+        let (handlers, schemas, ignored, unhandled) = Default::default();
+        Self { handlers, schemas, ignored, unhandled }
     }
 }
 
@@ -90,7 +94,20 @@ impl<S: Send + Sync + 'static> Routes<S> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.handlers.is_empty()
+        self.handlers.len() == self.ignored.len()
+    }
+
+    pub(super) fn ignores(&self, event: &Event) -> bool {
+        !self.ignored.is_empty()
+            && event.attribute(TYPE).is_some_and(|name| self.ignored.contains(&*name))
+    }
+
+    /// Returns whether the event is known to have no handler, which may take a schema lookup.
+    pub(super) async fn lacks_handler(&self, client: &Client, event: &Event) -> bool {
+        if event.attribute(TYPE).is_none() && self.schemas.may_match(event) {
+            return Box::pin(self.schemas.event_type_of(client, event)).await == Ok(None);
+        }
+        !self.accepts(event)
     }
 
     /// Returns whether the event has a handler, may have one for its schema, or must be
@@ -131,7 +148,8 @@ impl<S: Send + Sync + 'static> Service<Context<S>> for Router<S> {
             return Box::pin(async move {
                 let found = routes.schemas.event_type_of(&context.client, &context.event).await;
                 Ok(match found {
-                    Ok(event_type) => routes.handlers[event_type](context).await,
+                    Ok(Some(event_type)) => routes.handlers[event_type](context).await,
+                    Ok(None) => routes.unhandled.outcome(&context.event),
                     Err(outcome) => outcome,
                 })
             });
@@ -142,7 +160,8 @@ impl<S: Send + Sync + 'static> Service<Context<S>> for Router<S> {
                 Box::pin(async move { Ok(handling.await) })
             }
             None => {
-                let outcome = event.envelope_error().map_or(Outcome::Skip, Outcome::DeadLetter);
+                let unhandled = || self.routes.unhandled.outcome(&event);
+                let outcome = event.envelope_error().map_or_else(unhandled, Outcome::DeadLetter);
                 Box::pin(std::future::ready(Ok(outcome)))
             }
         }

@@ -15,6 +15,8 @@ use crate::record::Event;
 
 /// The size of the finished events and their output at which the worker stops reading.
 const HELD_BYTES_MAX: usize = 64 << 20;
+/// Roughly the memory that a finished event takes beside its output.
+const ENTRY_BYTES: usize = 256;
 /// The size at which a transaction takes no further event.
 const TRANSACTION_BYTES_MAX: usize = 8 << 20;
 
@@ -60,12 +62,12 @@ impl Finished {
             return Self::without_output(disposition);
         }
         let event_bytes = event.value.as_ref().map_or(0, |value| value.len());
-        let bytes = event_bytes + output.iter().map(HeldRecord::bytes).sum::<usize>();
+        let bytes = ENTRY_BYTES + event_bytes + output.iter().map(HeldRecord::bytes).sum::<usize>();
         Self { disposition, event: Some(Arc::clone(event)), attempts, output, bytes }
     }
 
     pub(super) fn without_output(disposition: Disposition) -> Self {
-        Self { disposition, event: None, attempts: 0, output: Vec::new(), bytes: 0 }
+        Self { disposition, event: None, attempts: 0, output: Vec::new(), bytes: ENTRY_BYTES }
     }
 }
 
@@ -77,8 +79,10 @@ pub(super) struct ReadyEvent {
 
 struct Entry {
     claim: Arc<Claim>,
-    /// `None` while the event is in progress.
+    /// `None` while the event is in progress, or if it was given up.
     finished: Option<Arc<Finished>>,
+    /// Whether the event is left to the partition's next owner.
+    is_given_up: bool,
 }
 
 impl Entry {
@@ -97,13 +101,19 @@ struct State {
 }
 
 impl State {
+    /// Returns an event's entry, and its place in its queue.
+    fn find(&mut self, claim: &Claim) -> Option<(usize, &mut Entry)> {
+        let queue = self.queues.get_mut(&claim.ownership())?;
+        let index = queue.binary_search_by_key(&claim.offset(), |it| it.claim.offset()).ok()?;
+        Some((index, &mut queue[index]))
+    }
+
     fn has_ready(&self) -> bool {
         self.queues.values().filter_map(VecDeque::front).any(|entry| entry.finished.is_some())
     }
 }
 
-/// The uncommitted events of each partition. The group member's `unacked_events_max` limits their
-/// number.
+/// The uncommitted events of each partition.
 #[derive(Default)]
 pub(super) struct Ledger(watch::Sender<State>);
 
@@ -112,7 +122,7 @@ impl Ledger {
     pub(super) fn register(&self, delivery: &Delivery) {
         let Some(claim) = delivery.claim() else { return };
         self.0.send_if_modified(|state| {
-            let entry = Entry { claim: Arc::clone(claim), finished: None };
+            let entry = Entry { claim: Arc::clone(claim), finished: None, is_given_up: false };
             state.queues.entry(claim.ownership()).or_default().push_back(entry);
             // Nothing waits for an unfinished event.
             false
@@ -122,16 +132,26 @@ impl Ledger {
     /// Sets or replaces an event's result, unless its partition was lost.
     pub(super) fn finish(&self, claim: &Claim, finished: &Arc<Finished>) {
         self.0.send_if_modified(|state| {
-            let Some(queue) = state.queues.get_mut(&claim.ownership()) else { return false };
-            let found = queue.binary_search_by_key(&claim.offset(), |entry| entry.claim.offset());
-            let Ok(index) = found else { return false };
-            state.bytes = state.bytes - queue[index].bytes() + finished.bytes;
-            queue[index].finished = Some(Arc::clone(finished));
+            let Some((index, entry)) = state.find(claim) else { return false };
+            let replaced = entry.bytes();
+            entry.finished = Some(Arc::clone(finished));
+            state.bytes = state.bytes - replaced + finished.bytes;
             index == 0
         });
     }
 
-    /// Removes the committed events, which it passes to `count`, and those of lost partitions.
+    /// Records that this worker will not finish an event.
+    pub(super) fn give_up(&self, claim: &Claim) {
+        self.0.send_if_modified(|state| {
+            if let Some((_, entry)) = state.find(claim) {
+                entry.is_given_up = true;
+            }
+            false
+        });
+    }
+
+    /// Removes the committed events, which it passes to `count`, and those that can no longer be
+    /// committed.
     pub(super) fn sweep(&self, mut count: impl FnMut(Disposition)) {
         self.0.send_modify(|State { queues, bytes, .. }| {
             queues.retain(|_, queue| {
@@ -140,11 +160,15 @@ impl Ledger {
                     *bytes -= finished.bytes;
                     count(finished.disposition);
                 }
-                let is_owned = queue.front().is_some_and(|entry| entry.claim.is_owned());
-                if !is_owned {
+                // Dropping a claim lets the partition move, so its handlers must have returned.
+                let has_ended = |entry: &Entry| entry.is_given_up || entry.finished.is_some();
+                let is_kept = queue.front().is_some_and(|first| {
+                    first.claim.is_owned() && !(first.is_given_up && queue.iter().all(has_ended))
+                });
+                if !is_kept {
                     *bytes -= queue.iter().map(Entry::bytes).sum::<usize>();
                 }
-                is_owned
+                is_kept
             });
         });
     }
@@ -160,7 +184,7 @@ impl Ledger {
             && bytes < TRANSACTION_BYTES_MAX
             && let Some(mut entries) = turns.pop_front()
         {
-            if let Some(Entry { claim, finished: Some(finished) }) = entries.next() {
+            if let Some(Entry { claim, finished: Some(finished), .. }) = entries.next() {
                 bytes += finished.bytes;
                 ready.push(ReadyEvent { claim: Arc::clone(claim), finished: Arc::clone(finished) });
                 turns.push_back(entries);
@@ -171,6 +195,10 @@ impl Ledger {
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.borrow().queues.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.0.borrow().bytes >= HELD_BYTES_MAX
     }
 
     /// Records that nothing more will be committed.

@@ -3,7 +3,7 @@
 //!
 //! ```no_run
 //! use highwater_client::event::Event;
-//! use highwater_client::worker::{Context, Outcome};
+//! use highwater_client::worker::{Context, Outcome, Unhandled};
 //! use highwater_client::Client;
 //! use serde::{Deserialize, Serialize};
 //! use std::time::Duration;
@@ -21,7 +21,8 @@
 //!
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::from_env().await?;
-//! let worker = client.worker("payments", Shop {}).topic("orders").on(charge).start().await?;
+//! let worker = client.worker("payments", Shop {}).topic("orders").on(charge);
+//! let worker = worker.unhandled(Unhandled::Retry).start().await?;
 //! worker.run_until(async { _ = tokio::signal::ctrl_c().await }, Duration::from_secs(20)).await?;
 //! # Ok(()) }
 //! ```
@@ -35,13 +36,15 @@
 //!   inbox remembers the event. With [`WorkerBuilder::exactly_once`], each event's output is
 //!   published exactly once.
 //! - Events with the same key are handled one at a time and in order, even during retries. Other
-//!   keys are not blocked.
+//!   keys are not blocked, until 10,000 events or 64 MiB are waiting.
+//! - A partition moves, and a worker shuts down, as soon as the running handlers have returned. The
+//!   next owner receives the events that were waiting.
 //! - At most [`WorkerBuilder::concurrency`] handlers run concurrently, and the number of events in
 //!   progress is bounded.
 //! - A handler may run longer than the group's progress timeout, up to
 //!   [`WorkerBuilder::handling_max`], because the worker extends that timeout. A worker does not
 //!   start a second handler for an event in progress.
-//! - While the [breaker](BreakerPolicy) is open, nothing is consumed and no failure is counted, so
+//! - While the [breaker](BreakerPolicy) is open, no handler is called and no failure is counted, so
 //!   a database outage delays events but does not dead-letter them. Retries dead-letter an event
 //!   only if it fails alone, or while others succeed.
 //! - A worker never stalls silently. An error that retries cannot fix stops it: [`Worker::failed`]
@@ -51,15 +54,20 @@ mod attempt;
 mod attribution;
 mod committer;
 mod dead_letter;
+mod error;
 mod executor;
 mod group_reader;
 mod handler;
 mod inbox;
+mod key_queues;
 mod ledger;
+mod load;
 mod outcome;
 mod queues;
 mod runner;
+mod unhandled;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,28 +83,30 @@ pub use crate::breaker::{BreakerPolicy, BreakerState};
 use crate::client::Client;
 use crate::config::RetryPolicy;
 use crate::env::clamp_duration;
-use crate::error::{AdminError, ConsumeError, SendError};
 use crate::event::{self, Cause};
 use crate::group::GroupConsumerBuilder;
-use crate::queue::QueueError;
 use crate::tasks::Task;
-use crate::transaction::TransactionError;
 
 pub use dead_letter::{
     DEAD_LETTER_ATTEMPTS, DEAD_LETTER_GROUP, DEAD_LETTER_OFFSET, DEAD_LETTER_PARTITION,
     DEAD_LETTER_REASON, DEAD_LETTER_TOPIC,
 };
+pub use error::WorkerError;
 pub use handler::{Context, HandlerService};
 pub use inbox::{EventId, Inbox, MemoryInbox};
 pub use outcome::Outcome;
+pub use unhandled::Unhandled;
 
 use attribution::FailureAttribution;
 use committer::Committer;
 use executor::KeyedExecutor;
 use handler::{Router, Routes};
+use key_queues::KeyQueues;
 use ledger::Ledger;
+use load::LoadMeter;
 use queues::QueueExecutor;
 use runner::{Phase, Runner};
+use unhandled::UnhandledLog;
 
 /// Customizes the worker's group members.
 type MembershipConfig = Box<dyn Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync>;
@@ -109,7 +119,7 @@ pub struct WorkerBuilder<S> {
     client: Client,
     group: String,
     state: Arc<S>,
-    topics: Vec<String>,
+    topics: BTreeSet<String>,
     queues: Vec<String>,
     routes: Routes<S>,
     /// A configuration error, which `start` reports.
@@ -158,7 +168,7 @@ impl Client {
             client: self.clone(),
             group: group.into(),
             state: state.into(),
-            topics: Vec::new(),
+            topics: BTreeSet::new(),
             queues: Vec::new(),
             routes: Routes::default(),
             config_error: None,
@@ -181,7 +191,7 @@ impl Client {
 impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     /// Adds a topic to consume.
     pub fn topic(mut self, topic: impl Into<String>) -> Self {
-        self.topics.push(topic.into());
+        self.topics.insert(topic.into());
         self
     }
 
@@ -199,8 +209,8 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         self
     }
 
-    /// Registers the handler for events of type `E`. Events without a handler are skipped, and an
-    /// `E` that cannot be decoded is dead-lettered.
+    /// Registers the handler for events of type `E`. An `E` that cannot be decoded is
+    /// dead-lettered, and [`unhandled`](Self::unhandled) applies to events of other types.
     ///
     /// If `E` has a [schema](event::Event::SCHEMA), the handler also receives events without a
     /// `ce_type` whose schema has the same Protobuf message name. A JSON Schema must have the same
@@ -214,6 +224,24 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         if !self.routes.add(handler) {
             self.config_error = Some(format!("{} has two handlers; remove one", E::event_type()));
         }
+        self
+    }
+
+    /// Skips events of type `E`, which this service has no use for, whatever
+    /// [`unhandled`](Self::unhandled) is set to.
+    pub fn ignore<E: event::Event>(mut self) -> Self {
+        self.routes.ignored.insert(E::event_type());
+        // For events that only their schema identifies.
+        self.on(|_: E, _| std::future::ready(Outcome::Skip))
+    }
+
+    /// Sets what happens to an event that has no handler and is not [ignored](Self::ignore). The
+    /// worker logs such events, and counts them in [`WorkerStats::unhandled`].
+    ///
+    /// The default is [`Unhandled::Skip`]. Prefer [`Unhandled::Retry`], which loses nothing when
+    /// events of a new type arrive before every instance can handle them.
+    pub fn unhandled(mut self, action: Unhandled) -> Self {
+        self.routes.unhandled = action;
         self
     }
 
@@ -250,8 +278,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         self
     }
 
-    /// Sets how many handlers run concurrently. Up to twice as many events are in progress,
-    /// including those that are waiting. Default: 16.
+    /// Sets how many handlers run concurrently. Default: 16.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.concurrency = handlers;
         self
@@ -429,11 +456,6 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         for layer in self.layers.drain(..) {
             service = layer(service);
         }
-        // Only in a group do events wait at the worker, for their key or for a retry.
-        let per_handler = if self.queues.is_empty() { 2 } else { 1 };
-        let in_progress_max = self.concurrency.saturating_mul(per_handler);
-        let in_progress_max = in_progress_max.min(Semaphore::MAX_PERMITS);
-        let in_progress_max = u32::try_from(in_progress_max).unwrap_or(u32::MAX);
         let now = self.client.shared.env.now();
         Runner {
             client: self.client.clone(),
@@ -445,8 +467,8 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             inbox: self.inbox.take(),
             breaker: self.breaker.map(|policy| Arc::new(CircuitBreaker::new(policy, now))),
             running: Arc::new(Semaphore::new(self.concurrency.min(Semaphore::MAX_PERMITS))),
-            in_progress: Arc::new(Semaphore::new(in_progress_max as usize)),
-            in_progress_max,
+            load: LoadMeter::default(),
+            unhandled_log: UnhandledLog::default(),
             phase: watch::Sender::new(Phase::Running),
             stats: Mutex::default(),
             error: Mutex::default(),
@@ -468,34 +490,28 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             runner: Arc::clone(runner),
             failures_max: self.failures_max.unwrap_or(FAILURES_MAX),
             dead_letter_producer: self.client.producer(dead_letter_topic).build(),
-            key_queues: Mutex::default(),
-            events: Mutex::default(),
+            // With a second event ready, a handler that returns does not wait for the reader.
+            runnable_max: self.concurrency.saturating_mul(2),
+            queues: KeyQueues::default(),
             attribution: FailureAttribution::default(),
             ledger: self.is_exactly_once.then(Ledger::default),
         });
         let committer = Committer::start(&executor, self.transaction_timeout).await?;
-        let mut readers = Vec::new();
-        for topic in self.topics {
-            let member = self.client.consumer(topic).topic_wait(self.topic_wait);
-            let mut member = member.group(self.group.clone());
-            if let Some(customize) = &self.membership {
-                member = customize(member);
-            }
-            let subscribed = member.explicit_acks().join(self.is_exactly_once).await;
-            // On an error, the subscriptions that have already started are dropped.
-            let events = subscribed.map_err(|error| WorkerError::Consume(Box::new(error)))?;
-            if let Some(breaker) = &runner.breaker {
-                events.report_pauses_from(breaker.watch());
-            }
-            readers.push(events);
+        // The executor limits its memory itself. A limit on uncommitted events would let one
+        // postponed event stop its whole topic.
+        let member = self.client.consumer("").topic_wait(self.topic_wait);
+        let mut member = member.group(self.group).unacked_events_max(usize::MAX);
+        if let Some(customize) = &self.membership {
+            member = customize(member);
         }
-        // Each reader holds a receiver, so the channel closes when the last one ends.
+        let joined = member.join_as_worker(self.topics, self.is_exactly_once).await;
+        let topics = joined.map_err(|error| WorkerError::Consume(Box::new(error)))?;
+        if let Some(breaker) = &runner.breaker {
+            topics.iter().for_each(|topic| topic.report_pauses_from(breaker.watch()));
+        }
         let reading = watch::Sender::new(());
-        let read = |events| {
-            let reader = group_reader::read(Arc::clone(&executor), events, reading.subscribe());
-            runner.spawn(Task::WorkerReader, reader)
-        };
-        let mut tasks: Vec<_> = readers.into_iter().map(read).collect();
+        let reader = group_reader::read(executor, topics, reading.subscribe());
+        let mut tasks = vec![runner.spawn(Task::WorkerReader, reader)];
         if let Some(committer) = committer {
             tasks.push(runner.spawn(Task::WorkerCommitter, committer.run(reading)));
         }
@@ -523,7 +539,8 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         for (consumer, queue) in found {
             consumers.push(consumer.subscribe_to(queue).await?);
         }
-        let executor = QueueExecutor::new(Arc::clone(runner), self.retry, self.failures_max);
+        let executor =
+            QueueExecutor::new(Arc::clone(runner), self.concurrency, self.retry, self.failures_max);
         Ok(vec![runner.spawn(Task::WorkerReader, executor.read(consumers))])
     }
 }
@@ -544,8 +561,7 @@ impl<S: Send + Sync + 'static> WorkerControl for Runner<S> {
 
     fn stats(&self) -> WorkerStats {
         let mut stats = *self.stats.lock();
-        let free = u32::try_from(self.in_progress.available_permits()).unwrap_or(0);
-        stats.at_hand = self.in_progress_max.saturating_sub(free);
+        stats.at_hand = u32::try_from(self.load.get().events).unwrap_or(u32::MAX);
         stats
     }
 
@@ -603,8 +619,8 @@ impl Worker {
         _ = phases.wait_for(|phase| *phase == Phase::Abandoned).await;
     }
 
-    /// Shuts down gracefully: stops consuming, lets handlers finish for up to `drain`, commits and
-    /// leaves the group. Events that are still unfinished are redelivered later.
+    /// Shuts down gracefully: stops consuming, lets running handlers finish for up to `drain`,
+    /// commits and leaves the group. Events that are still unfinished are redelivered later.
     pub async fn shutdown(mut self, drain: Duration) -> Result<(), WorkerError> {
         self.control.enter(Phase::Draining);
         let tasks = std::mem::take(&mut self.tasks);
@@ -638,8 +654,10 @@ impl Worker {
 pub struct WorkerStats {
     /// Events handled successfully.
     pub done: u64,
-    /// Events that have no handler, or that their handler skipped.
+    /// Events that were skipped: by their handler, as ignored, or for lack of a handler.
     pub skipped: u64,
+    /// Attempts that found no handler. Each also counts as skipped, retried or dead-lettered.
+    pub unhandled: u64,
     /// Events skipped because the inbox contained them.
     pub duplicates: u64,
     /// Attempts that were followed by a retry.
@@ -656,88 +674,5 @@ impl WorkerStats {
     /// Returns the number of events in progress, which the field `at_hand` holds.
     pub fn in_progress(&self) -> u32 {
         self.at_hand
-    }
-}
-
-/// The error of a worker that could not start, or that stopped on its own.
-#[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum WorkerError {
-    /// The configuration is invalid.
-    #[error("invalid worker configuration: {why}")]
-    Misconfigured {
-        /// A description of the problem and how to fix it.
-        why: String,
-    },
-    /// The dead-letter topic could not be found or created.
-    #[error("cannot find or create the dead-letter topic '{topic}': {error}")]
-    DeadLetterTopic {
-        /// The topic's name.
-        topic: String,
-        /// The cause.
-        error: Box<AdminError>,
-    },
-    /// A topic cannot be read.
-    #[error(transparent)]
-    Consume(Box<ConsumeError>),
-    /// A queue cannot be consumed.
-    #[error(transparent)]
-    Queue(Box<QueueError>),
-    /// A task of the worker died with its runtime or panicked. Unfinished events are redelivered.
-    #[error(
-        "the worker has stopped because its runtime shut down or one of its tasks panicked; start a new worker"
-    )]
-    Ended,
-    /// Dead-lettering failed: an event cannot be published to the dead-letter topic, even without
-    /// the added headers, and stays uncommitted.
-    ///
-    /// A worker raises that topic's `max.message.bytes` only if it has the default value and the
-    /// worker may change it. Otherwise raise it yourself, or make the handler skip the event.
-    #[error("cannot publish the failed event {at} to the dead-letter topic '{topic}': {error}")]
-    #[doc(alias = "DeadLetterFailed")]
-    NotBuried {
-        /// The dead-letter topic.
-        topic: String,
-        /// The event: topic, partition and offset.
-        at: String,
-        /// The cause.
-        error: Box<SendError>,
-    },
-    /// An exactly-once worker cannot begin or commit its transactions.
-    #[error(transparent)]
-    Transaction(Box<TransactionError>),
-    /// A handler returned [`Outcome::Fatal`].
-    #[error("the handler of {at} stopped the worker: {why}")]
-    Fatal {
-        /// The event: topic, partition and offset.
-        at: String,
-        /// The handler's reason.
-        why: String,
-    },
-}
-
-impl From<QueueError> for WorkerError {
-    fn from(error: QueueError) -> Self {
-        Self::Queue(Box::new(error))
-    }
-}
-
-impl WorkerError {
-    /// Returns whether starting the worker again may succeed.
-    pub fn is_retriable(&self) -> bool {
-        match self {
-            Self::DeadLetterTopic { error, .. } => error.is_retriable(),
-            Self::Consume(error) => error.is_retriable(),
-            Self::Queue(error) => error.is_retriable(),
-            Self::Transaction(error) => error.is_retriable(),
-            Self::Ended => true,
-            Self::NotBuried { error, .. } => error.is_retriable(),
-            Self::Misconfigured { .. } | Self::Fatal { .. } => false,
-        }
-    }
-
-    /// Returns whether the error arose from an event whose handler ran and may have had effects.
-    pub fn may_have_been_written(&self) -> bool {
-        matches!(self, Self::Fatal { .. } | Self::NotBuried { .. })
     }
 }

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::join_all;
-use tokio::sync::OwnedSemaphorePermit;
 
-use super::dead_letter::is_for_another_group;
 use super::inbox::EventId;
+use super::load::{Load, Share};
 use super::runner::{Phase, Runner, location_of};
 use super::{Outcome, WorkerError};
 use crate::breaker::{BreakerState, CallOutcome};
@@ -35,6 +34,7 @@ enum Verdict {
 /// The state that the tasks of a queue's worker share.
 pub(super) struct QueueExecutor<S> {
     runner: Arc<Runner<S>>,
+    concurrency: usize,
     /// Replaces the queue's backoff.
     retry: Option<RetryPolicy>,
     /// Lowers the queue's `max_deliveries`.
@@ -44,23 +44,24 @@ pub(super) struct QueueExecutor<S> {
 impl<S: Send + Sync + 'static> QueueExecutor<S> {
     pub(super) fn new(
         runner: Arc<Runner<S>>,
+        concurrency: usize,
         retry: Option<RetryPolicy>,
         failures_max: Option<u32>,
     ) -> Arc<Self> {
-        Arc::new(Self { runner, retry, failures_max })
+        Arc::new(Self { runner, concurrency, retry, failures_max })
     }
 
     /// Consumes the queues until the worker stops, waits for the handlers, and releases the rest.
     pub(super) async fn read(self: Arc<Self>, mut consumers: Vec<QueueMessages>) {
         let runner = &self.runner;
-        let mut capacity = runner.in_progress_max;
+        let mut capacity = self.concurrency;
         loop {
             let (index, next) = tokio::select! {
                 biased;
                 () = runner.wait_for_phase(Phase::Draining) => break,
                 changed = self.capacity_other_than(capacity) => {
                     capacity = changed;
-                    consumers.iter().for_each(|it| it.set_in_flight_max(capacity as usize));
+                    consumers.iter().for_each(|it| it.set_in_flight_max(capacity));
                     continue;
                 }
                 next = self.next_message(&mut consumers) => next,
@@ -86,15 +87,15 @@ impl<S: Send + Sync + 'static> QueueExecutor<S> {
     }
 
     /// Waits until the breaker calls for another number of messages in flight, and returns it.
-    async fn capacity_other_than(&self, current: u32) -> u32 {
-        let Runner { breaker, in_progress_max, client, .. } = &*self.runner;
+    async fn capacity_other_than(&self, current: usize) -> usize {
+        let Runner { breaker, client, .. } = &*self.runner;
         let Some(breaker) = breaker else { return std::future::pending().await };
         let mut states = breaker.watch();
         loop {
             let state = *states.borrow_and_update();
             let capacity = match state {
-                BreakerState::Closed => *in_progress_max,
-                BreakerState::HalfOpen => breaker.probes().min(*in_progress_max),
+                BreakerState::Closed => self.concurrency,
+                BreakerState::HalfOpen => self.concurrency.min(breaker.probes() as usize),
                 BreakerState::Open => 0,
             };
             if capacity != current {
@@ -114,7 +115,7 @@ impl<S: Send + Sync + 'static> QueueExecutor<S> {
         &self,
         consumers: &mut [QueueMessages],
     ) -> (usize, Option<Result<QueueMessage, QueueError>>) {
-        drop(self.runner.in_progress.acquire().await);
+        self.runner.load.wait_for(|load| load.events < self.concurrency).await;
         std::future::poll_fn(|context| {
             for (index, consumer) in consumers.iter_mut().enumerate() {
                 if let Poll::Ready(next) = consumer.poll_next_unpin(context) {
@@ -128,23 +129,17 @@ impl<S: Send + Sync + 'static> QueueExecutor<S> {
 
     fn dispatch(self: &Arc<Self>, message: QueueMessage, from: &QueueMessages) {
         let (runner, queue) = (&self.runner, from.queue());
-        if !runner.routes.accepts(&message) || is_for_another_group(&message, &queue.name) {
+        if runner.skips(&message, &queue.name) {
             runner.stats.lock().skipped += 1;
             return drop(message.ack());
         }
-        let permit = Arc::clone(&runner.in_progress).try_acquire_owned();
-        let permit = permit.expect("only the reader takes permits, and it has waited for one");
+        let share = runner.load.add(Load { events: 1, ..Load::default() });
         let deliveries_max = queue.settings.get("max_deliveries").and_then(|it| it.parse().ok());
         let is_last = deliveries_max.is_some_and(|max: u32| message.delivery_count() >= max);
-        runner.spawn(Task::WorkerKeyQueue, Arc::clone(self).run(message, is_last, permit));
+        runner.spawn(Task::WorkerKeyQueue, Arc::clone(self).run(message, is_last, share));
     }
 
-    async fn run(
-        self: Arc<Self>,
-        message: QueueMessage,
-        is_last: bool,
-        _permit: OwnedSemaphorePermit,
-    ) {
+    async fn run(self: Arc<Self>, message: QueueMessage, is_last: bool, _share: Share) {
         let verdict = tokio::select! {
             biased;
             () = self.runner.wait_for_phase(Phase::Abandoned) => Verdict::Release(Duration::ZERO),
@@ -214,7 +209,10 @@ impl<S: Send + Sync + 'static> QueueExecutor<S> {
     /// Calls the handler. Returns `None` if the lock was lost before it could start.
     async fn attempt(&self, message: &QueueMessage) -> Option<Outcome> {
         let env = &self.runner.client.shared.env;
-        let (permit, _slot) = self.runner.admit().await;
+        if let Some(outcome) = self.runner.unhandled_outcome(message).await {
+            return Some(outcome);
+        }
+        let (permit, _slot) = self.runner.admit(message.delivery_count() > 1).await;
         if message.is_lost() {
             return None;
         }

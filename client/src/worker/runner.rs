@@ -13,9 +13,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tower::{Service, ServiceExt};
 use tracing::Instrument;
 
+use super::dead_letter::is_for_another_group;
 use super::handler::{Context, HandlerService, Routes};
 use super::inbox::{EventId, Inbox};
-use super::{Outcome, WorkerError, WorkerStats};
+use super::load::{Load, LoadMeter};
+use super::unhandled::UnhandledLog;
+use super::{Outcome, Unhandled, WorkerError, WorkerStats};
 use crate::breaker::{CircuitBreaker, Permit};
 use crate::client::Client;
 use crate::config::RetryPolicy;
@@ -30,7 +33,7 @@ use crate::tasks::Task;
 pub(super) enum Phase {
     /// The worker accepts events.
     Running,
-    /// The worker accepts no more events, and finishes those in progress.
+    /// The worker accepts no more events, and lets the running handlers finish.
     Draining,
     /// The worker drops the events in progress.
     Abandoned,
@@ -49,9 +52,8 @@ pub(super) struct Runner<S> {
     pub(super) breaker: Option<Arc<CircuitBreaker>>,
     /// Limits the handlers that run concurrently.
     pub(super) running: Arc<Semaphore>,
-    /// Limits the events in progress, including those that are waiting.
-    pub(super) in_progress: Arc<Semaphore>,
-    pub(super) in_progress_max: u32,
+    pub(super) load: LoadMeter,
+    pub(super) unhandled_log: UnhandledLog,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) stats: Mutex<WorkerStats>,
     pub(super) error: Mutex<Option<WorkerError>>,
@@ -122,22 +124,62 @@ impl<S: Send + Sync + 'static> Runner<S> {
 
     /// Completes when no event is in progress.
     pub(super) async fn drained(&self) {
-        let all = self.in_progress.acquire_many(self.in_progress_max).await;
-        drop(all.expect("the semaphore is never closed"));
+        self.load.wait_for(|load| load.events == 0).await;
+    }
+
+    /// Returns whether the event is skipped without an attempt. `reader` is the group or the queue
+    /// that delivered it.
+    pub(super) fn skips(&self, event: &Event, reader: &str) -> bool {
+        if self.routes.ignores(event) || is_for_another_group(event, reader) {
+            return true;
+        }
+        let is_skipped = self.routes.unhandled == Unhandled::Skip && !self.routes.accepts(event);
+        if is_skipped {
+            self.record_unhandled(event);
+        }
+        is_skipped
+    }
+
+    /// Returns the outcome of an event that has no handler.
+    pub(super) async fn unhandled_outcome(&self, event: &Event) -> Option<Outcome> {
+        self.routes.lacks_handler(&self.client, event).await.then(|| {
+            self.record_unhandled(event);
+            self.routes.unhandled.outcome(event)
+        })
+    }
+
+    fn record_unhandled(&self, event: &Event) {
+        let mut stats = self.stats.lock();
+        stats.unhandled += 1;
+        let total = stats.unhandled;
+        drop(stats);
+        self.unhandled_log.record(event, self.routes.unhandled, total);
     }
 
     /// Waits until a handler may run. Returns the breaker's permit and the handler's slot.
-    pub(super) async fn admit(&self) -> (Option<Permit>, OwnedSemaphorePermit) {
+    ///
+    /// Events that have not failed yet get the breaker's probes first. Otherwise a few events that
+    /// always fail could keep it open for all others.
+    pub(super) async fn admit(&self, has_failed: bool) -> (Option<Permit>, OwnedSemaphorePermit) {
         let env = &self.client.shared.env;
+        let mut priority = None;
         loop {
             let slot = Arc::clone(&self.running).acquire_owned();
             let slot = slot.await.expect("the semaphore is never closed");
             let Some(breaker) = &self.breaker else { break (None, slot) };
-            if let Ok(permit) = breaker.try_permit(env.now()) {
+            let has_turn = |load: &Load| !has_failed || load.probes == 0;
+            if has_turn(&self.load.get())
+                && let Ok(permit) = breaker.try_permit(env.now())
+            {
                 break (Some(permit), slot);
             }
             // Free the handler slot while waiting for the breaker.
             drop(slot);
+            if !has_failed {
+                priority
+                    .get_or_insert_with(|| self.load.add(Load { probes: 1, ..Load::default() }));
+            }
+            self.wait(self.load.wait_for(has_turn)).await;
             drop(self.wait(breaker.permit(|| env.now())).await);
         }
     }

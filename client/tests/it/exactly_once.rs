@@ -345,3 +345,21 @@ async fn each_input_has_one_committed_output_despite_faults() {
         assert_eq!(by_customer(numbers(&cluster, topic).await), by_customer(expected), "{topic}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn atomic_batch_joins_the_transaction_and_a_condition_stops_the_worker() {
+    let (broker, client) = broker_with_orders(2).await;
+    let handler = async |Placed { customer, number }, context: Context<Producer>| {
+        let bills = [number, number + 10].map(|number| Billed { customer, number });
+        let batch = if number < 2 { context.state.batch() } else { context.state.fence("a") };
+        assert_eq!(batch.publish_together(&bills).await?.len(), 2);
+        let is_first = context.attempt == 1;
+        Ok::<_, SendError>(if is_first { Outcome::Retry("again".into()) } else { Outcome::Done })
+    };
+    let worker = start(worker(&client).on(handler)).await;
+    until("the commits", async || worker.stats().done == 2).await;
+    assert_eq!(numbers(&broker, "bills").await, [0, 10, 1, 11]);
+    place(&client, 2..3).await;
+    let stopped = soon("the error", worker.run_until(std::future::pending(), DRAIN_TIMEOUT)).await;
+    assert!(matches!(stopped, Err(WorkerError::Fatal { why, .. }) if why.contains("a fence")));
+}

@@ -4,6 +4,7 @@
 //! `groups` covers consumer groups, and `workers` covers workers.
 
 mod groups;
+mod progress;
 mod workers;
 
 use std::time::Duration;

@@ -10,6 +10,10 @@ fn membership() -> Membership {
     Membership::new("orders".into(), Start::Earliest, 3, commands, ReadStates::default(), budget)
 }
 
+fn membership_as(role: Role) -> Membership {
+    membership().in_session(role, None, Arc::default())
+}
+
 fn assigned(epoch: u64, is_wanted_back: bool) -> v1::AssignedPartition {
     let (topic, committed_offset) = ("orders".to_owned(), None);
     let topic_id = "1".to_owned();
@@ -257,8 +261,8 @@ fn counting_waker() -> (Waker, Arc<WakeCounter>) {
 }
 
 #[test]
-fn transactional_member_commits_nothing_itself_and_releases_once_its_events_are_done() {
-    let membership = membership().with_transactions(true);
+fn transactional_member_releases_once_its_events_are_done() {
+    let membership = membership_as(Role { is_transactional: true, is_worker: false });
     membership.apply_assignment(&[assigned(7, false)]);
     let events = [4, 6].map(|offset| deliver(&membership, offset).unwrap());
     membership.apply_assignment(&[assigned(7, true)]);
@@ -271,11 +275,37 @@ fn transactional_member_commits_nothing_itself_and_releases_once_its_events_are_
     assert_eq!((membership.take_commit().len(), membership.take_released().len()), (0, 1));
 }
 
+#[test]
+fn transactional_member_commits_skipped_events_but_never_past_an_open_one() {
+    let membership = membership_as(Role { is_transactional: true, is_worker: false });
+    membership.apply_assignment(&[assigned(7, false)]);
+    let events = [0, 1, 2].map(|offset| deliver(&membership, offset).unwrap());
+    membership.done(events[0]);
+    membership.done(events[2]);
+    let prepared = membership.begin_commit(events[1], &[1]).unwrap();
+    assert_eq!(committed(&membership), None);
+    membership.end_commit(&prepared, false);
+    membership.redeliver(events[1]);
+    assert_eq!(committed(&membership), Some(1));
+}
+
+#[test]
+fn worker_releases_a_partition_whose_revocation_was_cancelled() {
+    let membership = membership_as(Role { is_transactional: false, is_worker: true });
+    membership.apply_assignment(&[assigned(7, false)]);
+    let event = deliver(&membership, 0).unwrap();
+    membership.apply_assignment(&[assigned(7, true)]);
+    membership.apply_assignment(&[assigned(7, false)]);
+    assert!(membership.is_revoked(event));
+    membership.dropped(event);
+    assert_eq!((committed(&membership), membership.take_released().len()), (Some(0), 1));
+}
+
 /// The coordinator would accept the same events a second time, because the epoch is unchanged.
 #[test]
 fn partition_that_is_regained_around_a_commit_continues_after_that_commit() {
     for is_regained_first in [true, false] {
-        let membership = membership().with_transactions(true);
+        let membership = membership_as(Role { is_transactional: true, is_worker: false });
         let assignment =
             [v1::AssignedPartition { committed_offset: Some(4), ..assigned(7, false) }];
         membership.apply_assignment(&assignment);

@@ -1,4 +1,5 @@
-//! The offsets of a member that commits only in transactions.
+//! The offsets of a member that commits its events in transactions. Its session commits only
+//! what has no output: the start position, skipped events and transaction markers.
 //!
 //! An event stays in its tracker until its transaction has committed, so a revoked partition is not
 //! released before that. The coordinator accepts any offset from the partition's owner, so it is
@@ -45,6 +46,10 @@ pub(super) struct Commits {
 }
 
 impl Commits {
+    pub(super) fn is_in_flight(&self, partition: u32) -> bool {
+        self.in_flight.contains(&partition)
+    }
+
     /// Returns the last offset that this member committed under the assignment's epoch.
     pub(super) fn offset(&self, assignment: &v1::AssignedPartition) -> Option<i64> {
         let last = self.last.get(&assignment.partition)?;
@@ -59,15 +64,6 @@ impl Commits {
 }
 
 impl Membership {
-    /// Sets whether offsets are committed only in transactions.
-    pub(in crate::group) fn with_transactions(self, is_transactional: bool) -> Self {
-        Self { is_transactional, ..self }
-    }
-
-    pub(in crate::group) fn topic(&self) -> &str {
-        &self.topic
-    }
-
     /// Starts a commit of the events at `offsets`, which are sorted and were delivered under the
     /// same ownership as `delivery`. [`Membership::end_commit`] must follow.
     pub(in crate::group) fn begin_commit(
@@ -101,15 +97,18 @@ impl Membership {
     pub(in crate::group) fn end_commit(&self, prepared: &PreparedOffset, is_committed: bool) {
         let mut state = self.state.lock();
         state.transactions.in_flight.remove(&prepared.partition);
+        // The session has left this partition out meanwhile.
+        self.changed.notify_one();
         if !is_committed {
             return;
         }
         state.transactions.last.insert(prepared.partition, prepared.clone());
-        let is_rereading = state.owned.get(&prepared.partition).is_some_and(|ownership| {
-            ownership.id != prepared.ownership_id
-                && (ownership.epoch, &ownership.topic_id) == (prepared.epoch, &prepared.topic_id)
+        let ownership = state.owned.get_mut(&prepared.partition).filter(|ownership| {
+            (ownership.epoch, &ownership.topic_id) == (prepared.epoch, &prepared.topic_id)
         });
-        if is_rereading {
+        let Some(ownership) = ownership else { return };
+        ownership.sent = ownership.sent.max(Some(prepared.offset));
+        if ownership.id != prepared.ownership_id {
             self.read_again(&mut state, prepared.partition, prepared.offset);
         }
     }
@@ -127,6 +126,10 @@ impl Membership {
 
     fn read_again(&self, state: &mut State, partition: u32, offset: i64) {
         self.reposition(state, partition, Start::Offset(offset));
+        if let Some(ownership) = state.owned.get_mut(&partition) {
+            // The skipped events before it may not be committed yet.
+            ownership.tracker.skip_to(offset);
+        }
         // The stream may be below its limit now, and a revoked partition ready for release.
         state.wake();
         self.changed.notify_one();

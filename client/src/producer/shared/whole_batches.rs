@@ -12,6 +12,7 @@ use crate::error::{Refusal, SendError, reason};
 use crate::producer::accumulator::QueuedBatch;
 use crate::producer::completion::Completion;
 use crate::producer::conditional::Conditions;
+use crate::producer::settings::Settings;
 use crate::producer::terms::BatchTerms;
 use crate::record::Record;
 
@@ -46,7 +47,9 @@ impl Shared {
         if bytes > bytes_max {
             return Err(SendError::TooLarge { bytes, bytes_max });
         }
-        let partition = self.batch_partition(records, conditions)?;
+        let count = u32::try_from(self.queues.read().len()).unwrap_or(u32::MAX);
+        let partition = batch_partition(&self.settings, count, records, conditions)?
+            .unwrap_or_else(|| self.keyless.load(Ordering::Relaxed) % count);
         let mut builder = BatchBuilder::new(self.settings.compression);
         builder.set_topic_limits(BatchLimits::for_records(bytes_max));
         let now_ms = self.client.shared.env.wall_ms();
@@ -59,35 +62,6 @@ impl Shared {
                 .map_err(batch_error)?;
         }
         Ok(PreparedBatch { partition, builder })
-    }
-
-    fn batch_partition(
-        &self,
-        records: &[Record],
-        conditions: &Conditions,
-    ) -> Result<u32, SendError> {
-        let (topic, default) = (&self.settings.topic, self.settings.partition);
-        let count = u32::try_from(self.queues.read().len()).unwrap_or(u32::MAX);
-        let selectors = records.iter().map(|it| (it.partition.or(default), it.key.as_deref()));
-        match common_partition(selectors, conditions.idempotency_key.as_deref(), count) {
-            Ok(Some(partition)) if partition < count => Ok(partition),
-            Ok(Some(partition)) => Err(no_such_partition(topic, partition, count)),
-            Ok(None) if conditions.expected_offset.is_none() && conditions.fence.is_none() => {
-                Ok(self.keyless.load(Ordering::Relaxed) % count)
-            }
-            Ok(None) => Err(invalid_batch(
-                reason::INVALID_ARGUMENT,
-                format!(
-                    "topic '{topic}' has {count} partitions, so an expected offset or a fence needs a partition or a key"
-                ),
-            )),
-            Err(SeveralPartitions(a, b)) => Err(invalid_batch(
-                reason::SEVERAL_PARTITIONS,
-                format!(
-                    "the events belong to partitions {a} and {b}; use one key or partition, or a transaction"
-                ),
-            )),
-        }
     }
 
     /// Waits for room in the budget, and queues an atomic batch.
@@ -122,6 +96,34 @@ impl Shared {
     pub(in crate::producer) fn retire(&self) {
         self.close();
         self.is_error_reported.store(true, Ordering::Release);
+    }
+}
+
+/// Returns which of `count` partitions an atomic batch belongs to, or `None` if any will do.
+pub(in crate::producer) fn batch_partition(
+    settings: &Settings,
+    count: u32,
+    records: &[Record],
+    conditions: &Conditions,
+) -> Result<Option<u32>, SendError> {
+    let (topic, default) = (&settings.topic, settings.partition);
+    let selectors = records.iter().map(|it| (it.partition.or(default), it.key.as_deref()));
+    match common_partition(selectors, conditions.idempotency_key.as_deref(), count) {
+        Ok(Some(partition)) if partition < count => Ok(Some(partition)),
+        Ok(Some(partition)) => Err(no_such_partition(topic, partition, count)),
+        Ok(None) if conditions.expected_offset.is_none() && conditions.fence.is_none() => Ok(None),
+        Ok(None) => Err(invalid_batch(
+            reason::INVALID_ARGUMENT,
+            format!(
+                "topic '{topic}' has {count} partitions, so an expected offset or a fence needs a partition or a key"
+            ),
+        )),
+        Err(SeveralPartitions(a, b)) => Err(invalid_batch(
+            reason::SEVERAL_PARTITIONS,
+            format!(
+                "the events belong to partitions {a} and {b}; use one key or partition, or a transaction"
+            ),
+        )),
     }
 }
 

@@ -1,0 +1,49 @@
+//! The first offsets of a group whose start position depends on when it is resolved.
+//!
+//! A member resolves such a position once, before it joins, and commits the result. Resolving it at
+//! each assignment would skip whatever was published while the partition had no reader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_proto::v1;
+
+use crate::consumer::ConsumerBuilder;
+use crate::error::ConsumeError;
+use crate::metadata::TopicView;
+use crate::stored::CommittedOffset;
+
+/// Where the partitions of one topic start if they have no committed offset.
+#[derive(Debug)]
+pub(super) struct FirstOffsets {
+    topic_id: String,
+    offsets: BTreeMap<u32, i64>,
+}
+
+impl FirstOffsets {
+    /// Resolves the consumer's start position in the partitions that `committed` lacks. The others
+    /// need no leader for this.
+    pub(super) async fn resolve(
+        consumer: &ConsumerBuilder,
+        topic: &TopicView,
+        committed: &[CommittedOffset],
+    ) -> Result<Self, ConsumeError> {
+        let of_topic = committed.iter().filter(|stored| stored.topic_id == topic.id);
+        let mut offsets: BTreeMap<u32, i64> =
+            of_topic.map(|stored| (stored.partition, stored.offset)).collect();
+        let missing: BTreeSet<u32> =
+            (0..topic.partitions()).filter(|number| !offsets.contains_key(number)).collect();
+        if !missing.is_empty() {
+            let mut probe = consumer.clone().partitions(missing).credit_bytes(1);
+            probe.settings.group = None;
+            probe.settings.starts.clear();
+            offsets.extend(probe.subscribe().await?.positions());
+        }
+        Ok(Self { topic_id: topic.id.clone(), offsets })
+    }
+
+    /// Returns a partition's first offset. One that was created since has only new events.
+    pub(super) fn get(&self, assigned: &v1::AssignedPartition) -> i64 {
+        let is_same_topic = assigned.topic_id.is_empty() || assigned.topic_id == self.topic_id;
+        self.offsets.get(&assigned.partition).copied().filter(|_| is_same_topic).unwrap_or(0)
+    }
+}

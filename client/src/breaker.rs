@@ -23,7 +23,8 @@ pub struct BreakerPolicy {
     pub calls_min: u32,
     /// The fraction of failed calls, from 0 to 1, at which the breaker opens. Default: 0.5.
     pub failure_rate: f64,
-    /// The duration from which a call counts as slow. Default: 30 s.
+    /// The duration from which a call counts as slow. Default: none does, because only the service
+    /// knows how long its handlers should take.
     pub slow_call: Duration,
     /// The fraction of slow calls at which the breaker opens; a value above 1 disables this.
     /// Default: 0.8.
@@ -41,7 +42,7 @@ impl Default for BreakerPolicy {
             window: Duration::from_secs(10),
             calls_min: 5,
             failure_rate: 0.5,
-            slow_call: Duration::from_secs(30),
+            slow_call: Duration::MAX,
             slow_rate: 0.8,
             open_for: Duration::from_secs(5),
             probes: 3,
@@ -244,7 +245,7 @@ impl CircuitBreaker {
             }
             Phase::HalfOpen { in_flight, succeeded } => {
                 *in_flight = in_flight.saturating_sub(1);
-                if failed || slow {
+                if failed || (slow && self.policy.slow_rate <= 1.0) {
                     self.transition_to(
                         &mut core,
                         Phase::Open { until: now + self.policy.open_for },

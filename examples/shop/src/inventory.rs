@@ -1,12 +1,12 @@
 //! The inventory service: reserves stock for orders and releases it when they are cancelled.
 
 use anyhow::Result;
-use highwater_client::worker::{Context, EventId, Worker, WorkerError};
+use highwater_client::worker::{Context, EventId, Unhandled, Worker, WorkerError};
 use highwater_client::{Client, Producer};
 use redb::TableDefinition;
 use serde::{Deserialize, Serialize};
 
-use crate::events::{OrderCancelled, OrderPlaced, StockChanged, StockState};
+use crate::events::{OrderCancelled, OrderConfirmed, OrderPlaced, StockChanged, StockState};
 use crate::run::publish_decision;
 use crate::store::{Rows, Store};
 
@@ -38,7 +38,8 @@ pub const INITIAL_STOCK: u32 = 700;
 /// Starts the service.
 pub async fn start(client: &Client, store: Store) -> Result<Worker, WorkerError> {
     let state = Inventory { store, events: client.producer("stock").build() };
-    client.worker("inventory", state).topic("orders").on(reserve).on(release).start().await
+    let worker = client.worker("inventory", state).topic("orders").on(reserve).on(release);
+    worker.ignore::<OrderConfirmed>().unhandled(Unhandled::Retry).start().await
 }
 
 async fn reserve(order: OrderPlaced, context: Context<Inventory>) -> Result<()> {

@@ -2,10 +2,10 @@
 
 use anyhow::Result;
 use highwater_client::Client;
-use highwater_client::worker::{Context, EventId, Worker, WorkerError};
+use highwater_client::worker::{Context, EventId, Unhandled, Worker, WorkerError};
 use redb::TableDefinition;
 
-use crate::events::{OrderCancelled, OrderConfirmed};
+use crate::events::{OrderCancelled, OrderConfirmed, OrderPlaced};
 use crate::store::{Rows, Store};
 
 /// The order ID of every notification sent, by sequence number.
@@ -13,7 +13,8 @@ pub const SENT: Rows = TableDefinition::new("sent");
 
 /// Starts the service.
 pub async fn start(client: &Client, store: Store) -> Result<Worker, WorkerError> {
-    client.worker("notifications", store).topic("orders").on(confirmed).on(cancelled).start().await
+    let worker = client.worker("notifications", store).topic("orders").on(confirmed).on(cancelled);
+    worker.ignore::<OrderPlaced>().unhandled(Unhandled::Retry).start().await
 }
 
 async fn confirmed(event: OrderConfirmed, context: Context<Store>) -> Result<()> {

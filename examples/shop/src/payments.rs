@@ -2,11 +2,11 @@
 
 use anyhow::{Result, ensure};
 use highwater_client::queue::NewQueue;
-use highwater_client::worker::{Context, EventId, Worker};
+use highwater_client::worker::{Context, EventId, Unhandled, Worker};
 use highwater_client::{Client, Producer};
 use redb::TableDefinition;
 
-use crate::events::{OrderCancelled, OrderPlaced, PaymentChanged, PaymentState};
+use crate::events::{OrderCancelled, OrderConfirmed, OrderPlaced, PaymentChanged, PaymentState};
 use crate::run::publish_decision;
 use crate::store::{Rows, Store};
 
@@ -38,7 +38,8 @@ pub async fn start(client: &Client, store: Store) -> Result<Worker> {
         .setting("backoff", "200ms");
     client.admin().create_queue(queue.if_not_exists()).await?;
     let state = Payments { store, events: client.producer("payments").build() };
-    Ok(client.worker("payments", state).queue(QUEUE).on(charge).on(refund).start().await?)
+    let worker = client.worker("payments", state).queue(QUEUE).on(charge).on(refund);
+    Ok(worker.ignore::<OrderConfirmed>().unhandled(Unhandled::Retry).start().await?)
 }
 
 async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<()> {

@@ -1,10 +1,14 @@
 //! The assignors, which compute a group's target assignment.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use litemap::LiteMap;
 
 use super::{JoinSpec, Topic, TopicPartition};
+
+/// The most topics that are compared for one move, which bounds its cost for a pattern's subscribers.
+const COMPARED_TOPICS_MAX: usize = 64;
 
 /// A strategy for assigning partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +56,28 @@ pub(super) fn range(
     target
 }
 
+/// The partitions of one member.
+#[derive(Default)]
+struct Assigned<'p> {
+    by_topic: BTreeMap<&'p str, BTreeSet<&'p TopicPartition>>,
+    count: usize,
+}
+
+impl<'p> Assigned<'p> {
+    fn insert(&mut self, partition: &'p TopicPartition) {
+        self.count += usize::from(self.by_topic.entry(&partition.0).or_default().insert(partition));
+    }
+
+    fn remove(&mut self, partition: &'p TopicPartition) {
+        let of_topic = self.by_topic.get_mut(&*partition.0);
+        self.count -= usize::from(of_topic.is_some_and(|it| it.remove(partition)));
+    }
+
+    fn count_in(&self, topic: &str) -> usize {
+        self.by_topic.get(topic).map_or(0, BTreeSet::len)
+    }
+}
+
 /// Balances the partitions with the fewest moves. `owner_of` returns the current owner, which must
 /// subscribe to the topic.
 ///
@@ -65,12 +91,12 @@ pub(super) fn uniform<'a>(
     members: &LiteMap<&'a str, &'a BTreeSet<String>>,
     owner_of: impl Fn(&TopicPartition) -> Option<&'a str>,
 ) -> BTreeMap<TopicPartition, String> {
-    let mut assigned: LiteMap<&str, BTreeSet<&TopicPartition>> =
-        members.keys().map(|id| (*id, BTreeSet::new())).collect();
+    let mut assigned: LiteMap<&str, Assigned<'_>> =
+        members.keys().map(|id| (*id, Assigned::default())).collect();
     let mut unowned = Vec::new();
     for partition in partitions {
         match owner_of(partition).and_then(|id| assigned.get_mut(id)) {
-            Some(owned_partitions) => _ = owned_partitions.insert(partition),
+            Some(owned_partitions) => owned_partitions.insert(partition),
             None => unowned.push(partition),
         }
     }
@@ -81,7 +107,7 @@ pub(super) fn uniform<'a>(
         let candidates = assigned.iter_mut().filter(|(id, _)| subscribes(id, partition));
         // Ties go to the first member, so the result is deterministic.
         if let Some((_, owned_partitions)) =
-            candidates.min_by_key(|(_, owned_partitions)| owned_partitions.len())
+            candidates.min_by_key(|(_, owned_partitions)| owned_partitions.count)
         {
             owned_partitions.insert(partition);
         }
@@ -97,7 +123,11 @@ pub(super) fn uniform<'a>(
     assigned
         .into_iter()
         .flat_map(|(id, owned_partitions)| {
-            owned_partitions.into_iter().map(move |partition| (partition.clone(), id.to_owned()))
+            owned_partitions
+                .by_topic
+                .into_values()
+                .flatten()
+                .map(move |partition| (partition.clone(), id.to_owned()))
         })
         .collect()
 }
@@ -105,21 +135,26 @@ pub(super) fn uniform<'a>(
 /// Finds the move from the most to the least loaded member, among pairs between which a partition
 /// can move.
 fn next_move<'a, 'p>(
-    assigned: &LiteMap<&'a str, BTreeSet<&'p TopicPartition>>,
+    assigned: &LiteMap<&'a str, Assigned<'p>>,
     subscribes: &impl Fn(&str, &TopicPartition) -> bool,
 ) -> Option<(&'a str, &'p TopicPartition, &'a str)> {
-    let mut by_count: Vec<(&&str, &BTreeSet<&TopicPartition>)> = assigned.iter().collect();
-    by_count.sort_by_key(|(id, owned_partitions)| (owned_partitions.len(), **id));
+    let mut by_count: Vec<(&&str, &Assigned<'p>)> = assigned.iter().collect();
+    by_count.sort_by_key(|(id, owned_partitions)| (owned_partitions.count, **id));
     for (from, owned_partitions) in by_count.iter().rev() {
         for (to, recipient_partitions) in &by_count {
-            if recipient_partitions.len() + 2 > owned_partitions.len() {
+            if recipient_partitions.count + 2 > owned_partitions.count {
                 break;
             }
-            // Move the last partition, so that members keep contiguous ranges, which are easier for
-            // operators to read.
-            if let Some(partition) =
-                owned_partitions.iter().rev().find(|partition| subscribes(to, partition))
-            {
+            // Take from the topic that is shared least evenly, since topics differ in load. Take
+            // its last partition, so that members keep contiguous ranges, which are easier to read.
+            let last = owned_partitions.by_topic.values().rev().filter_map(|it| it.last().copied());
+            let movable = last.filter(|it| subscribes(to, it)).take(COMPARED_TOPICS_MAX);
+            let surplus = |(topic, _): &&TopicPartition| {
+                owned_partitions
+                    .count_in(topic)
+                    .saturating_sub(recipient_partitions.count_in(topic))
+            };
+            if let Some(partition) = movable.min_by_key(|it| Reverse(surplus(it))) {
                 return Some((from, partition, to));
             }
         }

@@ -234,6 +234,15 @@ fn empty_release_changes_nothing() {
 }
 
 #[test]
+fn new_member_gets_a_share_of_every_topic() {
+    let topics = BTreeSet::from(["orders".to_owned(), "payments".to_owned()]);
+    let partitions = topics.iter().flat_map(|it| (0..4).map(|n| (it.clone(), n))).collect();
+    let members = [("a", &topics), ("b", &topics)].into_iter().collect();
+    let target = assign::uniform(&partitions, &members, |_| Some("a"));
+    assert_eq!(target.into_values().collect::<String>(), "aabbaabb");
+}
+
+#[test]
 fn range_keeps_partitions_of_the_same_number_together() {
     let mut group = Group::new(0);
     let topics = BTreeSet::from(["orders".to_owned(), "payments".to_owned()]);

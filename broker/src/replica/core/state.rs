@@ -20,7 +20,7 @@ use crate::replica::transactions::{
 };
 
 /// Maximum size of the encoded state, which must fit in the one message of a snapshot.
-pub(crate) const STATE_BYTES_MAX: usize = 8 << 20;
+pub(crate) const STATE_BYTES_MAX: usize = 16 << 20;
 
 /// Returns an upper bound on the encoded size of a nested message with `wide` numbers of up to 63
 /// bits and `narrow` ones of up to 32. None of them is negative.

@@ -178,7 +178,7 @@ impl Service {
             .unwrap_or_default()
     }
 
-    /// Describes queues with one call to each node that leads one of their partitions.
+    /// Describes queues with one call to each node that knows something about them.
     async fn describe_queues(
         &self,
         queues: &[Arc<QueueView>],
@@ -187,6 +187,10 @@ impl Service {
         let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
         for topic in queues.iter().filter_map(|queue| self.queue_topic(queue).ok()) {
             nodes.extend(self.live_leaders(&topic));
+        }
+        if detail == Detail::Workers {
+            // A request waits on the node that received it, which need not be a leader.
+            nodes.extend(self.live_nodes());
         }
         let request = Some(Request::Describe(selection(queues, detail)));
         let call = &CallQueueRequest { request, ..CallQueueRequest::default() };

@@ -1,4 +1,4 @@
-//! The workers that have a stream to this node, so that operators also see the idle ones.
+//! The workers with a stream or a waiting request on this node, so that operators see idle ones.
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::cluster::QueueId;
 
-/// The names of the workers with a stream to this node.
+/// The names of the workers with a stream or a waiting request on this node.
 #[derive(Debug, Default)]
 pub(in crate::service) struct ConnectedWorkers {
     /// By queue and stream.
@@ -18,7 +18,29 @@ pub(in crate::service) struct ConnectedWorkers {
     turns: AtomicU64,
 }
 
+/// Keeps a worker listed until its request ends or is cancelled.
+pub(in crate::service) struct WaitingRequest<'a> {
+    workers: &'a ConnectedWorkers,
+    queue: QueueId,
+    id: u64,
+}
+
+impl Drop for WaitingRequest<'_> {
+    fn drop(&mut self) {
+        self.workers.remove(self.queue, self.id);
+    }
+}
+
 impl ConnectedWorkers {
+    /// Adds a worker without a stream, for the duration of one request.
+    pub(in crate::service) fn add_request(
+        &self,
+        queue: QueueId,
+        name: Arc<str>,
+    ) -> WaitingRequest<'_> {
+        WaitingRequest { workers: self, queue, id: self.add(queue, name) }
+    }
+
     /// Adds a worker, and returns the ID of its stream.
     pub(super) fn add(&self, queue: QueueId, name: Arc<str>) -> u64 {
         let stream = self.next_stream.fetch_add(1, Ordering::Relaxed);

@@ -16,6 +16,8 @@ pub(crate) const INTENT_BYTES_MAX: usize = 1 << 20;
 /// The first and the longest backoff between attempts.
 const BACKOFF_MIN: Duration = Duration::from_millis(5);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
+/// An intent is reported once its attempts have failed for this long, which outlasts an election.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
 
 /// What a source stores for one target. `T` identifies a record in the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +51,8 @@ pub(crate) enum Outcome {
     SequenceLost { expected: i32 },
     /// The batch may have been appended, and must be sent again.
     Unavailable,
+    /// The target has reached a limit. The batch must be sent again.
+    Overloaded,
 }
 
 /// What an attempt changed.
@@ -67,11 +71,13 @@ struct Attempts {
     /// The monotonic time of the next attempt, or `None` while one is in flight.
     next_at: Option<Duration>,
     backoff: Duration,
+    /// When the first attempt failed, and how the last one did.
+    failure: Option<(Duration, Outcome)>,
 }
 
 impl Default for Attempts {
     fn default() -> Self {
-        Self { next_at: Some(Duration::ZERO), backoff: BACKOFF_MIN }
+        Self { next_at: Some(Duration::ZERO), backoff: BACKOFF_MIN, failure: None }
     }
 }
 
@@ -131,6 +137,16 @@ impl<T> Relay<T> {
             .filter_map(|(target, it)| Some((*target, self.route(*target)?, it.next_at?)))
     }
 
+    /// Explains why an intent has been failing for long, if one has. It is still repeated, because
+    /// an earlier attempt may have succeeded.
+    pub(crate) fn stall_reason(&self, now: Duration) -> Option<&'static str> {
+        let mut failures = self.attempts.values().filter_map(|it| it.failure);
+        Some(match failures.find(|(since, _)| now >= *since + STALLED_AFTER)? {
+            (_, Outcome::Overloaded) => "the target partition is overloaded or has too many relays",
+            _ => "the target partition is unavailable or its disk is full",
+        })
+    }
+
     /// Marks an intent as in flight. Its route must be committed.
     pub(crate) fn start_attempt(&mut self, target: GroupId) {
         if let Some(attempts) = self.attempts.get_mut(&target) {
@@ -163,7 +179,10 @@ impl<T> Relay<T> {
                 route.first_sequence = expected;
                 Progress::Renumbered
             }
-            Outcome::Unavailable => Progress::Unchanged,
+            Outcome::Unavailable | Outcome::Overloaded => {
+                attempts.failure.get_or_insert((now, outcome)).1 = outcome;
+                Progress::Unchanged
+            }
         }
     }
 

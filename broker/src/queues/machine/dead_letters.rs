@@ -22,7 +22,7 @@ const STEP_BACKOFF: Duration = Duration::from_millis(200);
 pub(super) struct DeadLetters {
     /// The messages that are stored as dead-lettering, and whose state is not changing.
     pub(super) waiting: BTreeSet<u64>,
-    relay: Relay<u64>,
+    pub(super) relay: Relay<u64>,
     /// The target existed at this index of the metadata.
     metadata_index: u64,
     is_step_running: bool,

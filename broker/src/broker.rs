@@ -384,6 +384,7 @@ impl Broker {
     async fn close_unboxed(&self) {
         self.servers.set_serving(false);
         self.service.flush_audit_before_stopping().await;
+        self.service.flush_locks_before_stopping().await;
         self.node.stop().await;
         self.closing.send_replace(true);
         let serving = std::mem::take(&mut *self.serving.lock());

@@ -20,7 +20,7 @@ INTENDED = [
         "ShareFetch of *, after [34] deliveries.*.acquired_records",
         kafka=(),
         highwater=(),
-        reason="Kafka shrinks responses from the fourth delivery on; Highwater isolates only records whose workers were lost",
+        reason="Kafka halves the fourth delivery and isolates the fifth; Highwater isolates both",
         changes_state=True,
     ),
 ]

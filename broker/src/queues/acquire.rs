@@ -6,16 +6,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_proto::batch::RecordView;
 
-use super::machine::{Delivery, Next, Queue, Receipt, Worker};
+use super::leader::Called;
+use super::machine::{Availability, Delivery, Next, Queue, Receipt, Worker};
 use super::partition::QueuePartition;
+use super::pending_locks::PendingLocks;
 use super::reader::{Reader, offset_of};
 use crate::error::BrokerError;
 
 /// The most offsets that one call to the machine chooses or scans.
 const STEP_MESSAGES_MAX: usize = 512;
-/// The most such calls for one request, enough to scan `unacked_max` batches of one record each.
+/// The most such calls for one request, enough to scan the look-ahead in batches of one record.
 /// If they find nothing, the partition remains ready.
-const STEPS_MAX: usize = 16_384;
+const STEPS_MAX: usize = 32_768;
 /// The longest that a request waits for the commit of gaps that hold back later messages.
 const GAPS_WAIT_MAX: Duration = Duration::from_millis(500);
 /// What a record adds to a response besides its payload.
@@ -29,18 +31,28 @@ pub(crate) struct Demand {
     pub(crate) count_max: usize,
     /// The first message or batch may exceed this.
     pub(crate) bytes_max: usize,
-    /// Whether the worker holds nothing in other partitions.
-    pub(crate) is_idle: bool,
+    pub(crate) availability: Availability,
+}
+
+/// What a worker may get after a partition's messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sequel {
+    /// Messages from other partitions.
+    More,
+    /// Nothing in this response, because of messages that may make a whole response fail.
+    Respond,
+    /// Nothing until it is idle, because of a message that may crash it. It either holds that
+    /// message, or is to get it next.
+    Drain,
 }
 
 /// Locked messages.
-#[derive(Debug)]
 pub(crate) struct Acquired<T> {
     pub(crate) messages: T,
     pub(crate) lock: Duration,
-    /// The worker must get nothing more until it is idle, because of a message that may crash it.
-    /// It either holds that message, or is to get it next.
-    pub(crate) must_drain: bool,
+    pub(crate) sequel: Sequel,
+    /// Set if the messages must not be sent yet.
+    pub(crate) pending: Option<PendingLocks>,
 }
 
 /// A locked message.
@@ -71,6 +83,8 @@ struct Collected {
     offsets: Vec<u64>,
     bytes: usize,
     content: Content,
+    /// As of the beginning of the request.
+    compacted_end: u64,
 }
 
 enum Content {
@@ -105,6 +119,16 @@ impl Collected {
     async fn read(&mut self, reader: &mut Reader, offset: u64) -> Result<Read, BrokerError> {
         if self.wanted(offset) == 0 {
             return Ok(Read::End);
+        }
+        // A Kafka client would acknowledge the offsets that are missing from a compacted batch.
+        if matches!(self.content, Content::Batches { .. })
+            && offset < self.compacted_end
+            && let Some(found) = reader.records(offset).await?
+        {
+            let next = found.records.first().map_or(found.end, offset_of);
+            if next > offset {
+                return Ok(Read::Gap(next));
+            }
         }
         let mut fits = |bytes| {
             self.bytes += bytes;
@@ -147,7 +171,7 @@ impl QueuePartition {
     ) -> Result<Acquired<Vec<Message>>, BrokerError> {
         let (content, acquired) =
             self.lock_ready(worker, demand, Content::Records(Vec::new())).await?;
-        let Acquired { messages: deliveries, lock, must_drain } = acquired;
+        let Acquired { messages: deliveries, lock, sequel, pending } = acquired;
         let mut messages = Vec::with_capacity(deliveries.len());
         if let Content::Records(records) = content {
             let mut records = records.into_iter();
@@ -156,7 +180,7 @@ impl QueuePartition {
                 Some(Message { receipt, delivery_count: count, record })
             }));
         }
-        Ok(Acquired { messages, lock, must_drain })
+        Ok(Acquired { messages, lock, sequel, pending })
     }
 
     /// Like [`Self::acquire`], but returns the stored batches. Unless `is_strict`, it exceeds
@@ -169,7 +193,7 @@ impl QueuePartition {
     ) -> Result<Acquired<Batches>, BrokerError> {
         let content = Content::Batches { batches: Vec::new(), is_strict };
         let (content, acquired) = self.lock_ready(worker, demand, content).await?;
-        let Acquired { messages: deliveries, lock, must_drain } = acquired;
+        let Acquired { messages: deliveries, lock, sequel, pending } = acquired;
         let mut messages = Batches::default();
         for Delivery { receipt: Receipt { offset, .. }, count } in deliveries {
             match messages.ranges.last_mut() {
@@ -185,7 +209,7 @@ impl QueuePartition {
         if let (Content::Batches { batches, .. }, false) = (content, messages.ranges.is_empty()) {
             messages.batches = batches.into_iter().map(|(_, batch)| batch).collect();
         }
-        Ok(Acquired { messages, lock, must_drain })
+        Ok(Acquired { messages, lock, sequel, pending })
     }
 
     async fn lock_ready(
@@ -197,47 +221,58 @@ impl QueuePartition {
         let resources = self.resources().await?;
         let mut reader = resources.reader.lock().await;
         reader.set_visibility(self.call(|queue| queue.visibility()).await?);
-        let mut collected = Collected { demand, offsets: Vec::new(), bytes: 0, content };
-        let must_drain = match self.collect(worker, &mut reader, &mut collected).await {
+        let compacted_end = reader.compacted_end();
+        let mut collected =
+            Collected { demand, offsets: Vec::new(), bytes: 0, content, compacted_end };
+        let sequel = match self.collect(worker, &mut reader, &mut collected).await {
             Err(BrokerError::OffsetOutOfRange { .. }) => {
                 // Retention has overtaken a message.
                 self.call(Queue::expire_deleted).await?;
-                false
+                // The messages so far may be suspects.
+                if collected.offsets.is_empty() { Sequel::More } else { Sequel::Respond }
             }
             outcome => outcome?,
         };
         if !collected.offsets.is_empty() {
             self.leader.renew_lease().await?;
         }
-        let deliver = |queue: &mut Queue| Acquired {
-            messages: queue.deliver(worker, &collected.offsets),
-            lock: queue.definition().settings.lock,
-            must_drain,
+        let deliver = |queue: &mut Queue| {
+            let messages = queue.deliver(worker, &collected.offsets);
+            let is_storing = !worker.has_stream()
+                && messages.iter().any(|it| queue.is_storing_lock(it.receipt.offset));
+            (messages, queue.definition().settings.lock, is_storing)
         };
-        let acquired = self.call(deliver).await?;
-        Ok((collected.content, acquired))
+        let Called { value: (messages, lock, is_storing), awaited_entry } =
+            self.leader.call(self.id, deliver).await?;
+        let pending = is_storing.then(|| {
+            let receipts = messages.iter().map(|delivery| delivery.receipt).collect();
+            PendingLocks { partition: self.clone(), awaited_entry, receipts }
+        });
+        Ok((collected.content, Acquired { messages, lock, sequel, pending }))
     }
 
-    /// Reads ready messages until the demand is met. Returns whether the worker must drain.
+    /// Reads ready messages until the demand is met.
     async fn collect(
         &self,
         worker: &Worker,
         reader: &mut Reader,
         collected: &mut Collected,
-    ) -> Result<bool, BrokerError> {
+    ) -> Result<Sequel, BrokerError> {
         let give_up_at = self.leader.now().monotonic + GAPS_WAIT_MAX;
         for _ in 0..STEPS_MAX {
             let from = collected.offsets.last().map(|last| last + 1);
             let wanted = collected.wanted(from.unwrap_or(0)).min(STEP_MESSAGES_MAX);
-            let is_idle = collected.demand.is_idle;
-            let (offsets, is_alone) = match self
-                .call(|it| it.next(worker, is_idle, from, wanted))
+            let availability = collected.demand.availability;
+            let (offsets, sequel) = match self
+                .call(|it| it.next(worker, availability, from, wanted))
                 .await?
             {
-                Next::Read(offsets) => (offsets, false),
-                Next::ReadAlone(offset) => (vec![offset], true),
+                Next::Read(offsets) => (offsets, Sequel::More),
+                Next::ReadSuspects(offsets) => (offsets, Sequel::Respond),
+                Next::ReadAlone(offset) => (vec![offset], Sequel::Drain),
                 Next::Scan(offset) if self.scan(reader, offset).await? => continue,
-                Next::Drain => return Ok(true),
+                Next::Drain => return Ok(Sequel::Drain),
+                Next::Respond => return Ok(Sequel::Respond),
                 Next::Nothing if from.is_none() && self.pass_gaps(give_up_at).await? => continue,
                 Next::Scan(_) | Next::Nothing => break,
             };
@@ -247,20 +282,23 @@ impl QueuePartition {
                     continue;
                 }
                 match collected.read(reader, offset).await? {
-                    Read::Collected if is_alone => return Ok(true),
                     Read::Collected => {}
                     Read::Gap(end) => gaps.push(offset..end),
                     Read::End => has_ended = true,
                 }
             }
             if !gaps.is_empty() {
-                self.call(|queue| gaps.into_iter().for_each(|gap| queue.skip_gap(gap))).await?;
+                let end = reader.compacted_end();
+                self.call(|it| gaps.into_iter().for_each(|gap| it.skip_gap(gap, end))).await?;
+            }
+            if sequel != Sequel::More && !collected.offsets.is_empty() {
+                return Ok(sequel);
             }
             if has_ended {
                 break;
             }
         }
-        Ok(false)
+        Ok(Sequel::More)
     }
 
     /// Waits for the commit of skipped gaps, so that an empty response does not hide the messages
@@ -278,7 +316,8 @@ impl QueuePartition {
         let (records, rest) = found.records.split_at(found.records.len().min(STEP_MESSAGES_MAX));
         let end = rest.first().map_or(found.end, offset_of);
         let keys = records.iter().map(|record| (offset_of(record), record.key.as_deref()));
-        self.call(|queue| queue.scanned(offset..end, keys)).await?;
+        let compacted_end = self.leader.handle.compacted_end_offset();
+        self.call(|queue| queue.scanned(offset..end, keys, compacted_end)).await?;
         Ok(true)
     }
 }

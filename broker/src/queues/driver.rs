@@ -122,6 +122,7 @@ impl<'a> Driver<'a> {
             leader_epoch: *epoch,
             previous_epoch: previous.leader_epoch,
             offset: previous.end_offset,
+            is_time_disputed: node.trusted_time_ms().is_err(),
         };
         let mut definitions = self.definitions(&node.shared_view());
         // Requests for queues that are not in the log yet must wait for `follow_metadata`.
@@ -143,7 +144,11 @@ impl<'a> Driver<'a> {
             )
         };
         let by_id = view.queues.of_topic(&self.leader.topic_id).iter().map(definition).collect();
-        Definitions { metadata_index: view.metadata_index, by_id }
+        Definitions {
+            metadata_index: view.metadata_index,
+            feature_level: view.feature_level,
+            by_id,
+        }
     }
 
     /// Starts new queues, deletes old ones, and applies changed settings.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::machine::{Disconnect, Machine, Queue, Worker};
+use super::machine::{Machine, Queue, Worker};
 use super::reader::Reader;
 use super::{Dependencies, Readiness, Shared};
 use crate::cluster::{QueueId, TopicView};
@@ -265,11 +265,23 @@ impl Leader {
         matches!(self.with_running(has_locks), Ok(Some(true)))
     }
 
-    pub(super) fn disconnect(&self, id: QueueId, worker: &Worker, how: Disconnect) {
+    pub(super) async fn prepare_to_stop(&self) {
+        let prepared = self.with_running(|Running { machine, .. }| {
+            machine.prepare_to_stop();
+            machine.awaited_entry()
+        });
+        if let Ok(Some(entry)) = prepared {
+            self.wake_driver.notify_one();
+            _ = self.wait_for_commit(entry).await;
+        }
+    }
+
+    /// Reports an event that concerns a queue's locks, even if the queue accepts no requests.
+    pub(super) fn notify(&self, id: QueueId, call: impl FnOnce(&mut Queue)) {
         // A former leader's locks no longer matter.
         _ = self.with_running(|running| {
             if let Some(queue) = running.machine.queue(id) {
-                queue.disconnect(worker, how);
+                call(queue);
                 self.follow_call(running, id);
             }
         });

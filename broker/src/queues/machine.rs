@@ -19,8 +19,11 @@ mod messages;
 mod model_tests;
 mod operator;
 mod queue;
+mod reservation;
 mod settle;
 mod stamp;
+mod stored_locks;
+mod suspects;
 #[cfg(test)]
 pub(super) mod testing;
 #[cfg(test)]
@@ -35,15 +38,17 @@ pub(super) use self::dead_letters::{Intent, Letter, RelayResult, RelayStep};
 pub(super) use self::deliver::{Delivery, Next};
 use self::hand_off::HandOff;
 pub(crate) use self::messages::{
-    Action, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
+    Action, Availability, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
 };
 pub(super) use self::operator::Reopening;
 pub(super) use self::queue::Queue;
-use crate::cluster::{QueueId, QueueSettings};
+use crate::cluster::{QueueId, QueueOrder, QueueSettings};
 use crate::coordinator::Now;
-use crate::replica::queue_limits::{REASONS_BYTES_MAX, UNACKED_SHARED_MAX};
+use crate::replica::queue_limits::{LOOK_AHEAD_MAX, REASONS_BYTES_MAX};
 use crate::replica::{QueueStates, ReplicaView, Visibility};
 
+/// The feature level from which entries may store locks, and count compacted messages.
+pub(super) const STORED_LOCKS_LEVEL: u32 = 7;
 /// For how long after a majority has responded the leader may grant and confirm locks.
 const LEADER_LEASE: Duration = Duration::from_secs(1);
 /// For how long a worker may rely on a lock after it requested the last confirmation.
@@ -69,6 +74,7 @@ pub(super) struct Definition {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Definitions {
     pub(super) metadata_index: u64,
+    pub(super) feature_level: u32,
     pub(super) by_id: BTreeMap<QueueId, Definition>,
 }
 
@@ -99,6 +105,8 @@ pub(super) struct Takeover {
     pub(super) previous_epoch: u64,
     /// The end of the records that earlier leaders may have delivered.
     pub(super) offset: u64,
+    /// Whether the nodes' clocks disagree, so that a stored time cannot be compared with the present.
+    pub(super) is_time_disputed: bool,
 }
 
 /// What a queue needs to know about its partition. The machine refreshes it before each call.
@@ -112,8 +120,14 @@ struct Context {
     lease_until: Duration,
     /// Whether a hand-off forbids granting locks.
     is_handed_off: bool,
-    /// How many unfinished messages the other queues leave to this one.
-    unacked_share: u64,
+    /// Whether the node is shutting down.
+    is_stopping: bool,
+    /// Whether the cluster has reached [`STORED_LOCKS_LEVEL`].
+    stores_locks: bool,
+    /// How much of the shared limit on unfinished messages the other queues use.
+    unacked_elsewhere: u64,
+    /// This queue's part of [`LOOK_AHEAD_MAX`], if it has order by key.
+    look_ahead: u64,
     /// How many more bytes of reasons the partition may store.
     reason_room: usize,
 }
@@ -154,7 +168,8 @@ impl Machine {
         log: LogBounds,
     ) -> Self {
         let hand_off = HandOff::after_takeover(stored.hand_off.is_some());
-        let context = Context { takeover, now, log, ..Context::default() };
+        let stores_locks = definitions.feature_level >= STORED_LOCKS_LEVEL;
+        let context = Context { takeover, now, log, stores_locks, ..Context::default() };
         let (mut queues, mut deleted) = (BTreeMap::new(), Vec::new());
         for (id, state) in stored.by_id {
             let Some(definition) = definitions.by_id.get(&id) else {
@@ -182,6 +197,7 @@ impl Machine {
         start_offsets: &BTreeMap<QueueId, u64>,
     ) {
         self.metadata_index = definitions.metadata_index;
+        self.context.stores_locks = definitions.feature_level >= STORED_LOCKS_LEVEL;
         let deleted = self.queues.extract_if(.., |id, _| !definitions.by_id.contains_key(id));
         self.deleted.extend(deleted.map(|(id, _)| id));
         for (id, definition) in &definitions.by_id {
@@ -227,17 +243,26 @@ impl Machine {
 
     pub(super) fn queue(&mut self, id: QueueId) -> Option<&mut Queue> {
         let others = self.queues.iter().filter(|(other, _)| **other != id);
-        let unacked = others.fold(0, |sum: u64, (_, queue)| sum.saturating_add(queue.unacked()));
+        let used = others.map(|(_, queue)| queue.unacked_or_reserved());
+        let keyed = self.queues.values().filter(|queue| queue.order() == QueueOrder::Key).count();
         let reason_bytes = self.queues.values().map(Queue::reason_bytes).sum();
         let context = Context {
             is_handed_off: self.hand_off.forbids_locks(),
-            unacked_share: UNACKED_SHARED_MAX.saturating_sub(unacked),
+            unacked_elsewhere: used.fold(0, u64::saturating_add),
+            look_ahead: LOOK_AHEAD_MAX / keyed.max(1) as u64,
             reason_room: REASONS_BYTES_MAX.saturating_sub(reason_bytes),
             ..self.context
         };
         let queue = self.queues.get_mut(&id)?;
         queue.context = context;
         Some(queue)
+    }
+
+    /// Stops granting stored locks, and ends the reservations. Once that is committed, a shutdown
+    /// leaves no message locked that no worker has received.
+    pub(super) fn prepare_to_stop(&mut self) {
+        self.context.is_stopping = true;
+        self.queues.values_mut().for_each(Queue::end_reservation);
     }
 
     /// Processes timeouts, and the messages that retention has deleted.
@@ -290,8 +315,11 @@ impl Machine {
             hand_off: self.hand_off.take(&self.queues, self.context.now.monotonic),
             ..QueuesEntry::default()
         };
-        let changed = self.queues.iter_mut().filter(|(_, queue)| !queue.pending.is_empty());
-        entry.changes = changed.map(|(id, queue)| (*id, queue.take_change())).collect();
+        for id in self.queue_ids() {
+            if let Some(queue) = self.queue(id).filter(|queue| !queue.pending.is_empty()) {
+                entry.changes.insert(id, queue.take_change());
+            }
+        }
         if !entry.deleted.is_empty() || entry.changes.values().any(|it| it.retention.is_some()) {
             entry.metadata_index = self.metadata_index;
         }

@@ -11,6 +11,7 @@ mod driver;
 mod leader;
 mod machine;
 mod partition;
+mod pending_locks;
 mod reader;
 mod redrive;
 #[cfg(test)]
@@ -23,12 +24,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-pub(crate) use self::acquire::{AcquiredRange, Demand, Message};
+pub(crate) use self::acquire::{AcquiredRange, Demand, Message, Sequel};
 use self::leader::Leader;
 pub(crate) use self::machine::{
-    Action, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
+    Action, Availability, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
 };
 pub(crate) use self::partition::QueuePartition;
+pub(crate) use self::pending_locks::PendingLocks;
 use crate::cluster::peer::PeerCalls;
 use crate::cluster::{GroupId, Node, QueueId, QueueView, SharedView, TopicView};
 use crate::env::{Clock, Tasks};
@@ -40,6 +42,8 @@ const START_BACKOFF: Duration = Duration::from_millis(50);
 /// The interval between searches for the state of queues that were deleted while their partition
 /// had no leader.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+/// The longest that a shutdown waits for the queues' last entries.
+const STOP_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// What the queues need from their node.
 pub(crate) struct Dependencies {
@@ -112,7 +116,14 @@ impl Queues {
     /// Reports that a worker is gone from all of a queue's partitions on this node.
     pub(crate) fn disconnect(&self, queue: QueueId, worker: &Worker, how: Disconnect) {
         let leaders: Vec<_> = self.leaders.lock().values().cloned().collect();
-        leaders.iter().for_each(|leader| leader.disconnect(queue, worker, how));
+        leaders.iter().for_each(|leader| leader.notify(queue, |it| it.disconnect(worker, how)));
+    }
+
+    /// Stops granting stored locks, and waits until the logs have exactly those that were granted.
+    pub(crate) async fn prepare_to_stop(&self) {
+        let leaders: Vec<_> = self.leaders.lock().values().cloned().collect();
+        let prepared = futures::future::join_all(leaders.iter().map(|it| it.prepare_to_stop()));
+        _ = tokio::time::timeout(STOP_WAIT_MAX, prepared).await;
     }
 
     /// Returns a partition's leader, and starts its driver if none runs in the current epoch.

@@ -68,7 +68,9 @@ impl QueuePartition {
     ) -> BoxFuture<'static, Result<Vec<Outcome>, BrokerError>> {
         let only_extends = settlements.iter().all(|it| matches!(it.action, Action::Extend));
         let worker = worker.clone();
-        self.submit(only_extends, move |queue| queue.settle(&worker, &settlements))
+        self.submit(only_extends && worker.has_stream(), move |queue| {
+            queue.settle(&worker, &settlements)
+        })
     }
 
     /// Like [`Self::settle`], for a share group's member. The result is false, and nothing has

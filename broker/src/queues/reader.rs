@@ -82,6 +82,11 @@ impl Reader {
         }
     }
 
+    /// Returns the offset below which compaction may have removed records.
+    pub(super) fn compacted_end(&self) -> u64 {
+        self.handle.compacted_end_offset()
+    }
+
     fn clear(&mut self) {
         (self.cache, self.cache_bytes) = (BTreeMap::new(), 0);
     }

@@ -39,6 +39,11 @@ impl PartitionHandle {
         async { response.await.map_err(|_| BrokerError::NotLeader { leader: None }) }
     }
 
+    /// Returns the offset below which compaction may have removed records.
+    pub(crate) fn compacted_end_offset(&self) -> u64 {
+        self.shared.reader.compacted.end_offset()
+    }
+
     pub(crate) fn replica_view(&self) -> ReplicaView {
         *self.shared.view.borrow()
     }

@@ -1,7 +1,9 @@
-//! The log state of a partition's queues: which messages are finished, and which have failed.
+//! The log state of a partition's queues: which messages are finished, have failed or are locked.
 //!
 //! Applying an entry never fails, and makes no decision. The leader's state machine in
 //! `crate::queues` decides, and keeps the state within the limits below.
+
+mod stored_locks;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,6 +14,7 @@ use highwater_proto::internal::{
 };
 use prost::Message as _;
 
+use self::stored_locks::StoredLocks;
 use super::envelope::MalformedEntry;
 use super::offset_set::OffsetSet;
 
@@ -35,6 +38,16 @@ pub(crate) mod limits {
     pub(crate) const UNACKED_SHARED_MAX: u64 = 24_000;
     /// The number of such messages that a queue may have even if others use up the shared limit.
     pub(crate) const UNACKED_GUARANTEED: u64 = 25;
+    /// The part of the shared limit up to which queues with order by key look for a free key.
+    pub(crate) const LOOK_AHEAD_MAX: u64 = 20_000;
+    /// By how many reopened messages such queues may exceed both limits.
+    pub(crate) const REOPENED_EXTRA: u64 = 2_000;
+    /// The most messages that these limits allow together.
+    #[expect(clippy::cast_possible_truncation, reason = "all are small constants")]
+    pub(crate) const UNFINISHED_MAX: usize =
+        (UNACKED_SHARED_MAX + REOPENED_EXTRA) as usize + QUEUES_MAX * UNACKED_GUARANTEED as usize;
+    /// A worker's name in a stored lock.
+    pub(crate) const WORKER_NAME_BYTES_MAX: usize = 64;
     /// The failure reasons of all messages together.
     pub(crate) const REASONS_BYTES_MAX: usize = 320 << 10;
     /// Messages in one intent of a queue's relay.
@@ -46,14 +59,14 @@ pub(crate) mod limits {
 }
 
 /// An upper bound on the encoded state. Each unfinished message may have a `FailedMessage` (39
-/// bytes without its reason) and precede a finished range. The length of that range takes at most 8
-/// bytes on average, because all of them add up to less than 2^63.
+/// bytes without its reason) and a lock (52 without its worker's name), and precede a finished range.
+/// The length of that range takes at most 8 bytes on average, because all of them add up to less
+/// than 2^63.
 pub(super) const QUEUES_BYTES_MAX: usize = {
     use limits::*;
-    #[expect(clippy::cast_possible_truncation, reason = "both are small constants")]
-    let unacked = UNACKED_SHARED_MAX as usize + QUEUES_MAX * UNACKED_GUARANTEED as usize;
-    let queue = 192 + 9 * (LETTERS_PER_INTENT_MAX + 2 * REDRIVEN_RANGES_MAX);
-    unacked * (39 + 1 + 8) + REASONS_BYTES_MAX + QUEUES_MAX * queue + HAND_OFF_BYTES_MAX
+    let message = 39 + 52 + WORKER_NAME_BYTES_MAX + 1 + 8;
+    let queue = 208 + 9 * (LETTERS_PER_INTENT_MAX + 2 * REDRIVEN_RANGES_MAX);
+    UNFINISHED_MAX * message + REASONS_BYTES_MAX + QUEUES_MAX * queue + HAND_OFF_BYTES_MAX
 };
 
 /// The state of all queues of a partition.
@@ -134,6 +147,9 @@ pub(crate) struct QueueState {
     pub(crate) expired: u64,
     /// Retention has deleted every message below this offset.
     pub(crate) expired_end_offset: u64,
+    /// The number of finished offsets of this generation that compaction had removed.
+    pub(crate) compacted: u64,
+    pub(crate) locks: StoredLocks,
     pub(crate) dead_lettered: u64,
     pub(crate) dropped: u64,
     /// The number of entries that gave a message a new set of deliveries.
@@ -177,6 +193,12 @@ impl QueueState {
         unfinished
     }
 
+    /// Returns how many of the offsets are neither finished nor reopened.
+    pub(crate) fn never_finished(&self, offsets: Range<u64>) -> u64 {
+        let len = |range: Range<u64>| range.end - range.start;
+        len(offsets.clone()) - self.passed.within(offsets).map(len).sum::<u64>()
+    }
+
     /// Returns the messages that have failed or were reopened, by offset.
     pub(crate) fn failed(&self) -> &BTreeMap<u64, FailedMessage> {
         &self.failed
@@ -201,6 +223,7 @@ impl QueueState {
             let before = self.failed.get(&message.offset);
             has_reset |= self.is_finished(message.offset)
                 || before.is_some_and(|before| before.failures > message.failures);
+            self.locks.remove(message.offset..message.offset.saturating_add(1));
             self.set_failed(FailedMessage { stored_at_ms: append_time_ms, ..message.clone() });
         }
         self.resets += u64::from(has_reset);
@@ -218,6 +241,9 @@ impl QueueState {
         if change.redriven.is_some() {
             self.redriven.clone_from(&change.redriven);
         }
+        OffsetSet::decode(&change.unlocked).for_each(|range| self.locks.remove(range));
+        self.locks.insert(&change.locked);
+        self.compacted = self.compacted.saturating_add(change.compacted);
     }
 
     fn seek(&mut self, offset: u64) {
@@ -226,7 +252,8 @@ impl QueueState {
         self.generation += 1;
         self.passed = (0..offset).into();
         self.failed.clear();
-        (self.reopened, self.reason_bytes) = (0, 0);
+        self.locks = StoredLocks::default();
+        (self.reopened, self.reason_bytes, self.compacted) = (0, 0, 0);
     }
 
     fn set_failed(&mut self, message: FailedMessage) {
@@ -243,6 +270,7 @@ impl QueueState {
             self.reason_bytes -= message.reason.len();
             self.reopened -= u64::from(self.passed.contains(offset));
         }
+        self.locks.remove(range.clone());
         self.passed.insert(range);
     }
 
@@ -262,6 +290,8 @@ impl QueueState {
             resets: self.resets,
             route: self.route.clone(),
             redriven: self.redriven.clone(),
+            locked: self.locks.to_proto(),
+            compacted: self.compacted,
         }
     }
 
@@ -279,15 +309,18 @@ impl QueueState {
             resets: image.resets,
             route: image.route.clone(),
             redriven: image.redriven.clone(),
+            compacted: image.compacted,
             ..Self::default()
         };
         image.failed.iter().for_each(|message| state.set_failed(message.clone()));
+        state.locks.insert(&image.locked);
         state
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use highwater_proto::internal::{LockedOffsets, StoredLock};
     use proptest::prelude::*;
 
     use super::*;
@@ -301,13 +334,25 @@ mod tests {
         });
         let seek = prop::option::weighted(0.1, number());
         let parts = (seek, prop::collection::vec(failed, 0..3), offsets(), offsets());
-        parts.prop_map(|(seek_offset, failed, expired, acknowledged)| QueueChange {
-            seek_offset,
-            failed,
-            expired,
-            acknowledged,
-            ..QueueChange::default()
-        })
+        let locked =
+            (prop::collection::vec(0..6_u64, 0..5), 0..2_u64).prop_map(|(offsets, stamp)| {
+                LockedOffsets { offsets, lock: Some(StoredLock { stamp, ..StoredLock::default() }) }
+            });
+        let parts = (parts, offsets(), prop::collection::vec(locked, 0..3), number());
+        parts.prop_map(
+            |((seek_offset, failed, expired, acknowledged), unlocked, locked, compacted)| {
+                QueueChange {
+                    unlocked,
+                    locked,
+                    compacted,
+                    seek_offset,
+                    failed,
+                    expired,
+                    acknowledged,
+                    ..QueueChange::default()
+                }
+            },
+        )
     }
 
     proptest! {

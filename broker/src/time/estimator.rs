@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::rounded;
 
 /// Clocks within this distance agree. It also covers the usual delay of a peer's reading.
-const TOLERANCE_MS: u64 = 2_000;
+pub(crate) const TOLERANCE_MS: u64 = 2_000;
 /// A change or disagreement of at least this size is a jump, rather than drift or its correction.
 pub(crate) const JUMP_MS_MIN: u64 = 60_000;
 /// How long a majority must show another time before the cluster time follows. This outlasts

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-pub(crate) use self::estimator::{ClockProblem, JUMP_MS_MIN};
+pub(crate) use self::estimator::{ClockProblem, JUMP_MS_MIN, TOLERANCE_MS};
 use self::estimator::{Estimate, Estimator, Reading, agree};
 use crate::env::Clock;
 use crate::metrics::Metrics;

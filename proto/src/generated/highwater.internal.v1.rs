@@ -6597,6 +6597,49 @@ pub struct QueueChange {
     /// The new record of redriven dead letters.
     #[prost(message, optional, tag = "10")]
     pub redriven: ::core::option::Option<RedrivenLetters>,
+    /// The set of offsets whose locks end. Failing or finishing a message also ends its lock. This
+    /// field and the following ones need feature level 7.
+    #[prost(uint64, repeated, tag = "11")]
+    pub unlocked: ::prost::alloc::vec::Vec<u64>,
+    /// New locks.
+    #[prost(message, repeated, tag = "12")]
+    pub locked: ::prost::alloc::vec::Vec<LockedOffsets>,
+    /// How many of `acknowledged` compaction had removed.
+    #[prost(uint64, tag = "13")]
+    pub compacted: u64,
+}
+/// Messages with equal locks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockedOffsets {
+    /// The set of their offsets.
+    #[prost(uint64, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<u64>,
+    /// The lock of each.
+    #[prost(message, optional, tag = "2")]
+    pub lock: ::core::option::Option<StoredLock>,
+}
+/// A lock that outlasts its leader.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredLock {
+    /// The part of the delivery id that does not depend on the offset.
+    #[prost(uint64, tag = "1")]
+    pub stamp: u64,
+    /// When it expires, in milliseconds of cluster time since the Unix epoch.
+    #[prost(int64, tag = "2")]
+    pub expires_at_ms: i64,
+    /// How long it and each extension last at least, which bounds the effect of a wrong clock.
+    #[prost(uint32, tag = "3")]
+    pub duration_ms: u32,
+    /// How far beyond its expiry it can be extended.
+    #[prost(uint32, tag = "4")]
+    pub extendable_ms: u32,
+    /// The beginning of its worker's name.
+    #[prost(string, tag = "5")]
+    pub worker: ::prost::alloc::string::String,
+    /// It was stored ahead of a delivery that may not have happened. `stamp` is then that of the
+    /// leader's preceding delivery.
+    #[prost(bool, tag = "6")]
+    pub is_reserved: bool,
 }
 /// A message that has failed or was reopened.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6753,6 +6796,12 @@ pub struct QueueStateImage {
     /// Absent before the first redrive.
     #[prost(message, optional, tag = "13")]
     pub redriven: ::core::option::Option<RedrivenLetters>,
+    /// The stored locks.
+    #[prost(message, repeated, tag = "14")]
+    pub locked: ::prost::alloc::vec::Vec<LockedOffsets>,
+    /// The number of offsets since the last seek that compaction removed before they were finished.
+    #[prost(uint64, tag = "15")]
+    pub compacted: u64,
 }
 /// How a queue affects the deletion of its topic's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

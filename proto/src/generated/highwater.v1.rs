@@ -1771,7 +1771,7 @@ pub struct QueueCounts {
     /// Finished, including dead letters, dropped messages and offsets without an event.
     #[prost(uint64, tag = "6")]
     pub acknowledged: u64,
-    /// Deleted by retention before they were finished.
+    /// Deleted by retention or compaction before they were finished.
     #[prost(uint64, tag = "7")]
     pub expired: u64,
     /// Copied to the dead-letter topic so far.
@@ -1923,7 +1923,8 @@ pub struct QueueServiceDeleteRequest {
 /// The queue was deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueServiceDeleteResponse {}
-/// Identifies one delivery of a message. Return it unchanged.
+/// Identifies one delivery of a message. Return it unchanged. From feature level 7, every field is
+/// below 2^53, so a JavaScript number holds it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueReceipt {
     /// The message's partition.
@@ -1935,7 +1936,7 @@ pub struct QueueReceipt {
     /// The delivery's id.
     #[prost(fixed64, tag = "3")]
     pub delivery_id: u64,
-    /// Changes with each Seek.
+    /// Opaque. It changes with each Seek, and may change with the leader.
     #[prost(uint64, tag = "4")]
     pub generation: u64,
 }
@@ -2106,10 +2107,10 @@ pub struct WorkDelivery {
     /// The messages; empty if none became ready in time.
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<QueueMessage>,
-    /// The duration of their locks.
+    /// The duration of their locks. If the leader changes, the worker must extend them within 2 s.
     #[prost(uint64, tag = "2")]
     pub lock_ms: u64,
-    /// A message that two lost workers held is delivered alone: it is this delivery's only message, or
+    /// A message that may crash its worker is delivered alone: it is this delivery's only message, or
     /// it waits for an idle worker. The worker should pull nothing more, from any node, until it holds
     /// nothing or, if this delivery is empty, for 1 s.
     #[prost(bool, tag = "3")]
@@ -2456,10 +2457,11 @@ pub enum SettleAction {
     Retry = 2,
     /// The message can never be handled, and `on_failure` applies at once.
     Reject = 3,
-    /// Restarts the lock, up to `lock_max`. On a new stream or a new leader, this also reports that
-    /// the worker still holds the message, and must arrive within 2 s. Success confirms the lock: no
-    /// other worker gets the message within 1 s of when the request was sent, even if the leader
-    /// fails, unless the lock is shorter than that.
+    /// Restarts the lock, up to `lock_max`. Through Acknowledge, the new lock is stored.
+    ///
+    /// On a new Work stream or a new leader, this also reports that the worker still holds the message,
+    /// and must arrive within 2 s. Success confirms the lock: no other worker gets the message within
+    /// 1 s of when the request was sent, even if the leader fails, unless the lock is shorter than that.
     Extend = 4,
     /// Gives up the lock without counting a failure.
     Release = 5,
@@ -2794,7 +2796,8 @@ pub mod queue_service_client {
             self.inner.streaming(req, path, codec).await
         }
         /// Locks and returns messages from any partitions. Without a stream, the locks of a lost caller
-        /// are released only when they expire.
+        /// are released only when they expire. From feature level 7, these locks and their extensions are
+        /// stored before the response, and outlast any change of leader.
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoRequest<super::QueueServiceReceiveRequest>,
@@ -3044,7 +3047,8 @@ pub mod queue_service_server {
             request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
         ) -> std::result::Result<tonic::Response<Self::WorkStream>, tonic::Status>;
         /// Locks and returns messages from any partitions. Without a stream, the locks of a lost caller
-        /// are released only when they expire.
+        /// are released only when they expire. From feature level 7, these locks and their extensions are
+        /// stored before the response, and outlast any change of leader.
         async fn receive(
             &self,
             request: tonic::Request<super::QueueServiceReceiveRequest>,

@@ -14,9 +14,10 @@ const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
 impl Queue {
     /// Forgets everything about single messages.
     pub(super) fn clear(&mut self) {
-        (self.ready, self.ready_alone, self.locks, self.locked_alone) = Default::default();
+        (self.ready, self.suspects, self.locks, self.reservation) = Default::default();
         (self.backoffs, self.keys, self.unscanned, self.long_reasons) = Default::default();
         self.dead_letters.waiting.clear();
+        self.pending.compacted = 0;
     }
 
     /// Derives the leader memory from the committed state.
@@ -54,8 +55,12 @@ impl Queue {
     }
 
     pub(super) fn take_change(&mut self) -> QueueChange {
+        let reserved = self.renew_reservation();
         self.writing = std::mem::take(&mut self.pending);
-        self.writing.to_proto()
+        let mut change = self.writing.to_proto();
+        self.write_locks(&mut change);
+        change.locked.extend(reserved);
+        change
     }
 
     pub(super) fn committed(&mut self, change: &QueueChange, append_time_ms: i64) {
@@ -69,6 +74,8 @@ impl Queue {
         if changes.moves_queue() {
             return self.rebuild();
         }
+        self.reservation.committed();
+        self.start_locks(&changes.promised);
         for offset in reopened {
             match self.order() {
                 QueueOrder::None => {}
@@ -79,7 +86,8 @@ impl Queue {
         for offset in failed.clone() {
             self.follow_failure(offset, 0);
         }
-        failed.for_each(|offset| self.offer(self.first_like(offset)));
+        let freed = failed.chain(changes.released.ranges().flatten());
+        freed.for_each(|offset| self.offer(self.first_like(offset)));
         for range in changes.acknowledged.ranges().chain(changes.expired.ranges()) {
             self.unscanned.remove(range.clone());
             self.grace.offsets.remove(range.clone());
@@ -105,6 +113,9 @@ impl Queue {
         }
         let (now, running) = (self.now(), self.context.running);
         self.expire_deleted();
+        if self.reservation.deadline().is_some_and(|at| at <= now) {
+            self.end_reservation();
+        }
         if !self.grace.offsets.is_empty() && running >= self.grace.until {
             self.grace = Grace::default();
             self.offer_all();
@@ -129,6 +140,8 @@ impl Queue {
         }
         let is_in_grace = !self.grace.offsets.is_empty() || self.next_orphan.is_some();
         let grace = is_in_grace.then(|| self.now() + GRACE_TICK);
-        [self.next_timer, grace, self.next_relay_step_at()].into_iter().flatten().min()
+        let deadlines =
+            [self.next_timer, grace, self.reservation.deadline(), self.next_relay_step_at()];
+        deadlines.into_iter().flatten().min()
     }
 }

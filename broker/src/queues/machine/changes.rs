@@ -21,6 +21,12 @@ pub(super) struct Changes {
     pub(super) dropped: u64,
     pub(super) route: Option<DeadLetterRoute>,
     pub(super) redriven: Option<RedrivenLetters>,
+    /// The messages whose stored lock changes.
+    pub(super) locks: OffsetSet,
+    /// Those of them whose worker waits to learn of its lock, and those that were released.
+    pub(super) promised: OffsetSet,
+    pub(super) released: OffsetSet,
+    pub(super) compacted: u64,
     /// How many of the changed messages were locked, and how many were finished.
     pub(super) unlocked: u64,
     pub(super) reopened: u64,
@@ -44,7 +50,7 @@ impl Changes {
     }
 
     pub(super) fn includes(&self, offset: u64) -> bool {
-        self.failed.contains_key(&offset) || self.finishes(offset)
+        self.failed.contains_key(&offset) || self.finishes(offset) || self.released.contains(offset)
     }
 
     /// Removes the changed messages from `offsets`.
@@ -55,6 +61,7 @@ impl Changes {
         finished.chain(failed).for_each(|range| offsets.remove(range));
     }
 
+    /// Returns the change without its locks, which are read from leader memory.
     pub(super) fn to_proto(&self) -> QueueChange {
         QueueChange {
             start_offset: self.start_offset,
@@ -67,6 +74,8 @@ impl Changes {
             dropped: self.dropped,
             route: self.route.clone(),
             redriven: self.redriven.clone(),
+            compacted: self.compacted,
+            ..QueueChange::default()
         }
     }
 }

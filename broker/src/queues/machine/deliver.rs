@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::LOCK_RELIANCE;
-use super::messages::{Receipt, Worker};
-use super::queue::{Lock, Queue};
+use super::messages::{Availability, Receipt, Worker};
+use super::queue::{Durability, Lock, Queue};
 use super::stamp::Stamp;
 use crate::cluster::QueueOrder;
 
@@ -18,12 +18,16 @@ use crate::cluster::QueueOrder;
 pub(in crate::queues) enum Next {
     /// Read these ready offsets, which ascend.
     Read(Vec<u64>),
-    /// Read this offset, and deliver nothing else.
+    /// Read these offsets, and add nothing else to the response.
+    ReadSuspects(Vec<u64>),
+    /// Read this offset, and deliver nothing else while the worker holds it.
     ReadAlone(u64),
     /// Pass the keys from this offset on to [`Queue::scanned`].
     Scan(u64),
     /// The worker gets nothing until it is idle.
     Drain,
+    /// Add nothing to the response, so that the next can begin with a suspect.
+    Respond,
     Nothing,
 }
 
@@ -35,8 +39,19 @@ pub(in crate::queues) struct Delivery {
 }
 
 impl Queue {
-    fn is_delivering(&self) -> bool {
+    pub(super) fn is_delivering(&self) -> bool {
         !self.definition.settings.is_paused && !self.context.is_handed_off && !self.is_moving()
+    }
+
+    /// Returns how many more messages may be locked. Only with order by key can more than
+    /// `unacked_max` be ready.
+    fn lock_room(&self) -> usize {
+        match self.order() {
+            QueueOrder::Key => {
+                (self.definition.settings.unacked_max as usize).saturating_sub(self.locks.len())
+            }
+            QueueOrder::None | QueueOrder::Partition => usize::MAX,
+        }
     }
 
     /// Returns by how many offsets the frontier should advance at most.
@@ -57,46 +72,49 @@ impl Queue {
 
     /// Returns whether a worker would probably get a message.
     pub(in crate::queues) fn is_ready(&self) -> bool {
-        let first = [self.ready.first(), self.ready_alone.first().copied(), self.unscanned.first()];
+        let first =
+            [self.ready.first(), self.suspects.ready.first().copied(), self.unscanned.first()];
         let has_ready = first.into_iter().flatten().any(|offset| offset < self.visible_end());
-        self.is_delivering() && (has_ready || self.admissible() > 0)
+        self.is_delivering() && self.lock_room() > 0 && (has_ready || self.admissible() > 0)
     }
 
     /// Returns the next step towards at most `wanted` more messages. `from` follows the offsets
-    /// that the caller has chosen, if it has any. `is_idle` refers to the worker's other partitions.
+    /// that the caller has chosen, if it has any.
     pub(in crate::queues) fn next(
         &mut self,
         worker: &Worker,
-        is_idle: bool,
+        availability: Availability,
         from: Option<u64>,
         wanted: usize,
     ) -> Next {
         self.requested_at = Some(self.now());
+        let wanted = wanted.min(self.lock_room());
         if !self.is_delivering() || wanted == 0 {
             return Next::Nothing;
         }
-        if self.locked_alone.iter().any(|offset| self.locks[offset].worker.is(worker)) {
+        if self.suspects.locked_alone.iter().any(|offset| self.locks[offset].worker.is(worker)) {
             return Next::Drain;
         }
         if let Some(offset) = self.next_unscanned() {
             return Next::Scan(offset);
         }
         let end = self.visible_end();
-        let suspect = self.ready_alone.first().copied().filter(|it| *it < end && from.is_none());
-        if let Some(offset) = suspect {
-            if is_idle && !self.has_locks_of(worker) {
-                return Next::ReadAlone(offset);
-            }
-            if self.must_drain(worker) {
-                return Next::Drain;
-            }
+        let suspect = self.due_suspect().filter(|_| from.is_none());
+        if let Some(next) =
+            suspect.and_then(|it| self.next_for_suspect(it, worker, availability, wanted))
+        {
+            return next;
         }
         loop {
             let ready = self.ready.within(from.unwrap_or(0)..end).flatten();
             let ready: Vec<u64> = ready.take(wanted).collect();
             match self.admissible().min(wanted as u64) {
                 _ if !ready.is_empty() => return Next::Read(ready),
-                0 if suspect.is_some() => return Next::Drain,
+                0 if from.is_none() && suspect.is_none() && self.suspects.turn > 0 => {
+                    self.suspects.turn = 0;
+                    return self.next(worker, availability, from, wanted);
+                }
+                0 if suspect.is_some() && availability.accepts_last_delivery => return Next::Drain,
                 0 => return Next::Nothing,
                 _ if self.order() == QueueOrder::Key => return Next::Scan(self.frontier),
                 count if self.admit(self.frontier + count - 1) => {}
@@ -109,27 +127,20 @@ impl Queue {
         self.locks.values().any(|lock| lock.worker.is(worker))
     }
 
-    /// Chooses one busy worker to become idle for a suspect message, while the others continue.
-    fn must_drain(&mut self, worker: &Worker) -> bool {
-        let now = self.now();
-        self.draining.take_if(|(_, until)| *until <= now);
-        let until = now + self.definition.settings.lock;
-        self.draining.get_or_insert_with(|| (worker.clone(), until)).0.is(worker)
-    }
-
     /// Takes the offset and key of every record in `offsets`, in order. It ignores those that it
-    /// knows, and those for which it has no room.
+    /// knows, and those for which it has no room. `compacted_end` is as in [`Self::skip_gap`].
     pub(in crate::queues) fn scanned<'a>(
         &mut self,
         offsets: Range<u64>,
         records: impl IntoIterator<Item = (u64, Option<&'a [u8]>)>,
+        compacted_end: u64,
     ) {
         if self.is_moving() || offsets.start > self.frontier {
             return;
         }
         let mut expected = offsets.start;
         for (offset, key) in records {
-            self.skip_gap(expected..offset);
+            self.skip_gap(expected..offset, compacted_end);
             expected = offset + 1;
             if !self.admit(offset) {
                 return;
@@ -146,15 +157,21 @@ impl Queue {
                 false => self.offer(offset),
             }
         }
-        self.skip_gap(expected..offsets.end);
+        self.skip_gap(expected..offsets.end, compacted_end);
     }
 
-    /// Acknowledges offsets that have no message: markers, and aborted or compacted records.
-    pub(in crate::queues) fn skip_gap(&mut self, offsets: Range<u64>) {
+    /// Finishes offsets that have no message. Markers and aborted records count as acknowledged. Any
+    /// gap below `compacted_end` may have been a job, and counts as expired.
+    pub(in crate::queues) fn skip_gap(&mut self, offsets: Range<u64>, compacted_end: u64) {
         if !offsets.is_empty() && !self.is_moving() && offsets.start <= self.frontier {
             let unclaimed = self.abandon(offsets);
             unclaimed.ranges().for_each(|range| self.pending.acknowledged.insert(range));
             self.pending.has_gaps |= !unclaimed.is_empty();
+            if self.context.stores_locks {
+                let removed = unclaimed.within(0..compacted_end);
+                self.pending.compacted +=
+                    removed.map(|it| self.state.never_finished(it)).sum::<u64>();
+            }
         }
     }
 
@@ -169,20 +186,33 @@ impl Queue {
         if !self.is_delivering() || !self.context.has_lease() || self.next_unscanned().is_some() {
             return Vec::new();
         }
+        let (is_stored, duration) = (self.stores_locks_of(worker), self.definition.settings.lock);
+        if offsets.is_empty() || (is_stored && self.context.is_stopping) {
+            return Vec::new();
+        }
         self.deliveries += 1;
-        let reliance = self.definition.settings.lock.min(LOCK_RELIANCE);
+        let (reliance, durability) = match is_stored {
+            true => (duration, Durability::Stored),
+            false => (duration.min(LOCK_RELIANCE), Durability::Memory),
+        };
+        let are_suspects = offsets.iter().all(|offset| self.suspects.ready.contains(offset));
+        if self.due_suspect().is_none() {
+            self.suspects.turn = 0;
+        }
         let mut deliveries = Vec::with_capacity(offsets.len());
-        for &offset in offsets {
-            let is_alone = offsets.len() == 1 && self.ready_alone.contains(&offset);
-            if !is_alone && !self.ready.contains(offset) {
+        for &offset in offsets.iter().take(self.lock_room()) {
+            if are_suspects {
+                (self.suspects.turn, self.suspects.draining) = (offset + 1, None);
+            } else if !self.ready.contains(offset) {
                 continue;
             }
-            if is_alone {
-                self.draining = None;
-            }
+            let must_store = is_stored && !self.reservation.deliver(offset, self.now(), duration);
             let (epoch, failures) = (self.context.takeover.leader_epoch, self.failures(offset));
             let stamp = Stamp::new(epoch, self.state.resets, failures, self.deliveries);
-            self.lock(offset, self.new_lock(worker, stamp, reliance));
+            self.lock(offset, Lock { durability, ..self.new_lock(worker, stamp, reliance) });
+            if must_store {
+                self.store_before_response(offset);
+            }
             let delivery_id = stamp.delivery_id(self.scope(), offset);
             let receipt = Receipt { offset, delivery_id, generation: self.state.generation };
             deliveries.push(Delivery { receipt, count: failures + 1 });
@@ -194,6 +224,14 @@ impl Queue {
         let settings = &self.definition.settings;
         let limit_at = self.now() + settings.lock_max.max(reliance);
         let expires_at = limit_at.min(self.now() + settings.lock.max(reliance));
-        Lock { worker: worker.clone(), stamp, expires_at, limit_at, reliance, orphaned_until: None }
+        Lock {
+            worker: worker.clone(),
+            stamp,
+            expires_at,
+            limit_at,
+            reliance,
+            orphaned_until: None,
+            durability: Durability::Memory,
+        }
     }
 }

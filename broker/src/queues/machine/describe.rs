@@ -79,14 +79,15 @@ impl Queue {
         let dead_lettering = count(FailedMessageState::DeadLettering);
         let stuck = count(FailedMessageState::Stuck);
         let unfinished = self.context.log.high_watermark.saturating_sub(state.finished_count());
+        let expired = state.expired + state.compacted;
         v1::QueueCounts {
             ready: unfinished.saturating_sub(in_flight + delayed + dead_lettering + stuck),
             in_flight,
             delayed,
             dead_lettering,
             stuck,
-            acknowledged: state.finished_count().saturating_sub(state.start_offset + state.expired),
-            expired: state.expired,
+            acknowledged: state.finished_count().saturating_sub(state.start_offset + expired),
+            expired,
             dead_lettered: state.dead_lettered,
             dropped: state.dropped,
         }

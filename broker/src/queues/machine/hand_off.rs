@@ -11,7 +11,7 @@ use highwater_proto::internal::{HandedOffLocks, HandedOffWorker, QueueHandOff};
 use prost::Message as _;
 
 use super::messages::{Worker, WorkerKind};
-use super::queue::{Lock, Queue};
+use super::queue::{Durability, Lock, Queue};
 use super::stamp::Stamp;
 use super::{GRACE_PERIOD, LOCK_RELIANCE, Machine};
 use crate::cluster::QueueId;
@@ -98,6 +98,7 @@ impl HandOff {
 impl Machine {
     /// Stops delivering, and stores the locks for the next leader.
     pub(in crate::queues) fn begin_hand_off(&mut self) {
+        self.queues.values_mut().for_each(Queue::end_reservation);
         self.hand_off = match self.hand_off {
             HandOff::Storing => HandOff::Storing,
             HandOff::Stored { .. } => {
@@ -177,13 +178,23 @@ impl Queue {
                     expires_at: now + Duration::from_millis(locks.expires_in_ms),
                     limit_at: now + Duration::from_millis(locks.limit_in_ms),
                     reliance: LOCK_RELIANCE,
+                    durability: Durability::Memory,
                     orphaned_until: handed_off
                         .has_stream
                         .then_some(self.context.running + GRACE_PERIOD),
                 };
                 for offset in locks.offset..locks.offset.saturating_add(locks.count.into()) {
                     self.advance_frontier(offset + 1);
-                    self.lock(offset, lock.clone());
+                    let lock = match self.locks.get(&offset) {
+                        // A stored lock then needs no margin for differing clocks.
+                        Some(stored) => Lock {
+                            expires_at: stored.expires_at.min(lock.expires_at),
+                            limit_at: stored.limit_at.min(lock.limit_at),
+                            ..stored.clone()
+                        },
+                        None => lock.clone(),
+                    };
+                    self.lock(offset, lock);
                 }
             }
         }

@@ -13,18 +13,21 @@ type KeyHash = u64;
 pub(super) struct Keys {
     by_offset: BTreeMap<u64, KeyHash>,
     by_key: BTreeSet<(KeyHash, u64)>,
-    /// The message in flight for each key. It is the key's oldest, unless an older one was reopened.
-    in_flight: BTreeMap<KeyHash, u64>,
+    /// The number of different keys.
+    key_count: usize,
+    /// The locked messages. A key has several only under an earlier leader's reservation.
+    in_flight: BTreeSet<(KeyHash, u64)>,
 }
 
 impl Keys {
     /// Adds a message. Returns the key's former oldest message, if the new one precedes it.
     pub(super) fn insert(&mut self, offset: u64, key: &[u8]) -> Option<u64> {
         let key = hash(key);
-        let displaced = self.oldest(key).filter(|oldest| *oldest > offset);
+        let oldest = self.oldest(key);
+        self.key_count += usize::from(oldest.is_none());
         self.by_offset.insert(offset, key);
         self.by_key.insert((key, offset));
-        displaced
+        oldest.filter(|oldest| *oldest > offset)
     }
 
     /// Removes finished messages, and returns the oldest remaining message of each of their keys.
@@ -32,6 +35,7 @@ impl Keys {
         let removed: Vec<_> = self.by_offset.extract_if(offsets, |_, _| true).collect();
         for (offset, key) in &removed {
             self.by_key.remove(&(*key, *offset));
+            self.key_count -= usize::from(self.oldest(*key).is_none());
         }
         removed.into_iter().filter_map(|(_, key)| self.oldest(key)).collect()
     }
@@ -39,13 +43,23 @@ impl Keys {
     /// Returns whether the message may be delivered. One without a key always may.
     pub(super) fn allows(&self, offset: u64) -> bool {
         self.by_offset.get(&offset).is_none_or(|key| {
-            self.oldest(*key) == Some(offset) && !self.in_flight.contains_key(key)
+            self.oldest(*key) == Some(offset) && first_from(&self.in_flight, *key, 0).is_none()
         })
     }
 
     /// Returns the oldest message with the same key, which may be the message itself.
     pub(super) fn oldest_like(&self, offset: u64) -> u64 {
         self.by_offset.get(&offset).and_then(|key| self.oldest(*key)).unwrap_or(offset)
+    }
+
+    /// Returns the next message with the same key, for each of `offsets` that has one.
+    pub(super) fn successors(&self, offsets: Range<u64>) -> impl Iterator<Item = u64> {
+        self.by_offset.range(offsets).filter_map(|(at, key)| first_from(&self.by_key, *key, at + 1))
+    }
+
+    /// Returns the number of messages that wait for an earlier one with their key.
+    pub(super) fn waiting(&self) -> u64 {
+        (self.by_offset.len() - self.key_count) as u64
     }
 
     /// Returns the message that the first waiting message waits for.
@@ -56,19 +70,21 @@ impl Keys {
 
     pub(super) fn locked(&mut self, offset: u64) {
         if let Some(key) = self.by_offset.get(&offset) {
-            self.in_flight.insert(*key, offset);
+            self.in_flight.insert((*key, offset));
         }
     }
 
     pub(super) fn unlocked(&mut self, offset: u64) {
-        if let Some(key) = self.by_offset.get(&offset)
-            && self.in_flight.get(key) == Some(&offset)
-        {
-            self.in_flight.remove(key);
+        if let Some(key) = self.by_offset.get(&offset) {
+            self.in_flight.remove(&(*key, offset));
         }
     }
 
     fn oldest(&self, key: KeyHash) -> Option<u64> {
-        self.by_key.range((key, 0)..=(key, u64::MAX)).next().map(|(_, offset)| *offset)
+        first_from(&self.by_key, key, 0)
     }
+}
+
+fn first_from(messages: &BTreeSet<(KeyHash, u64)>, key: KeyHash, from: u64) -> Option<u64> {
+    messages.range((key, from)..=(key, u64::MAX)).next().map(|(_, offset)| *offset)
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 const NAME_BYTES_MAX: usize = 128;
 
 /// A receiver of messages.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Worker {
     pub(crate) id: u64,
     pub(crate) kind: WorkerKind,
@@ -50,10 +50,33 @@ impl Worker {
         Self { stream_id, ..self }
     }
 
+    pub(crate) fn has_stream(&self) -> bool {
+        self.kind == WorkerKind::Stream
+    }
+
     /// Returns whether both are known to be the same worker.
     pub(super) fn is(&self, other: &Self) -> bool {
         self.kind != WorkerKind::Request && (self.id, self.kind) == (other.id, other.kind)
     }
+}
+
+/// What decides whether a worker can take a message that must be kept apart from others.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Availability {
+    /// Whether it holds nothing in other partitions.
+    pub(crate) is_idle: bool,
+    /// Whether its response has nothing from other partitions.
+    pub(crate) is_response_empty: bool,
+    /// Whether it may get a failed message's last delivery now.
+    pub(crate) accepts_last_delivery: bool,
+}
+
+impl Availability {
+    /// That of a worker that holds nothing.
+    pub(crate) const IDLE: Self =
+        Self { is_idle: true, is_response_empty: true, accepts_last_delivery: true };
+    /// That of a worker whose response has messages.
+    pub(crate) const SERVED: Self = Self { is_idle: false, is_response_empty: false, ..Self::IDLE };
 }
 
 /// Why a worker is gone.
@@ -63,6 +86,9 @@ pub(crate) enum Disconnect {
     Clean,
     /// Its stream broke. Its locks last for the grace period, unless it extends them.
     Broken,
+    /// It stopped responding, and may still be working. Its locks last until they expire, and are
+    /// stored, because it could not report them to a new leader.
+    Silent,
     /// It cannot return. Each of its messages counts a lost worker.
     Lost,
 }

@@ -95,6 +95,10 @@ impl Model {
         self.pending.contains_key(&offset) || self.writing.contains_key(&offset)
     }
 
+    fn is_suspect(&self, offset: u64) -> bool {
+        matches!(self.state(offset), Durable::Open { failures, .. } if failures + 2 >= DELIVERIES_MAX)
+    }
+
     fn share_an_order(&self, a: u64, b: u64) -> bool {
         let (a, b) = (&self.partition.log[index(a)], &self.partition.log[index(b)]);
         match self.order {
@@ -123,8 +127,7 @@ impl Model {
     }
 
     /// Requests messages, checks each one, and returns their number.
-    fn acquire(&mut self, count: usize) -> usize {
-        let id = self.random.random_range(1..=3);
+    fn acquire(&mut self, id: u64, count: usize) -> usize {
         let was_ready = self.partition.queue().is_ready();
         let deliveries = self.partition.acquire(&worker(id), count);
         assert!(deliveries.len() <= count && (was_ready || deliveries.is_empty()));
@@ -135,11 +138,21 @@ impl Model {
             let may_wait = |offset| {
                 self.offsets().any(|it| self.is_changing(it) && self.share_an_order(it, offset))
             };
-            assert_eq!((0..offset).find(|it| self.is_deliverable(*it) && !may_wait(*it)), None);
+            // Suspects and other messages take turns.
+            let is_overtaken =
+                |it: &u64| self.is_deliverable(*it) && !may_wait(*it) && !self.is_suspect(*it);
+            match self.is_suspect(offset) {
+                true => assert_eq!(deliveries.len(), 1),
+                false => assert_eq!((0..offset).find(is_overtaken), None),
+            }
             assert!(
                 matches!(self.state(offset), Durable::Open { failures, .. } if failures + 1 == delivery.count)
             );
-            assert!((0..=offset).filter(|it| self.is_unfinished(*it)).count() <= self.unacked_max);
+            let unacked = match self.order {
+                QueueOrder::Key => self.locks.len(),
+                _ => (0..offset).filter(|it| self.is_unfinished(*it)).count(),
+            };
+            assert!(unacked < self.unacked_max);
             self.locks.insert(
                 offset,
                 Lock { worker: id, receipt, expires_at: self.partition.now + LOCK },
@@ -277,7 +290,7 @@ impl Model {
         self.receipts = self.locks.values().map(|lock| (lock.worker, lock.receipt)).collect();
         if !hands_off {
             self.expire();
-            assert_eq!(self.acquire(100), 0);
+            assert_eq!(self.acquire(1, 100), 0);
             self.wait_for_grace_period();
         }
     }
@@ -344,7 +357,9 @@ impl Model {
         while self.partition.queue().is_ready()
             || self.partition.observe().awaited_entry() > self.partition.machine.entries_committed()
         {
-            self.acquire(100);
+            // A message whose locks have expired may need an idle worker.
+            let idle = (1..=u64::MAX).find(|id| self.locks.values().all(|lock| lock.worker != *id));
+            self.acquire(idle.unwrap(), 100);
             self.commit_all();
             self.expire();
         }
@@ -376,7 +391,8 @@ impl Model {
             0..18 => self.publish(),
             18..38 => {
                 let count = self.random.random_range(1..4);
-                self.acquire(count);
+                let id = self.random.random_range(1..=3);
+                self.acquire(id, count);
             }
             38..62 => self.settle(),
             62..71 => self.begin_write(),

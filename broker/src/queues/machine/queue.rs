@@ -1,10 +1,10 @@
 //! One queue in one partition: its leader memory, and which of its messages are ready.
 //!
 //! The leader looks only at the messages below its *frontier*, which it advances when a worker
-//! wants more. The backlog above the frontier takes no memory. At most `unacked_max` offsets below
-//! it are unfinished, which bounds both this memory and the log state.
+//! wants more. The backlog above the frontier takes no memory. The unfinished offsets below it are
+//! limited, which bounds both this memory and the log state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,17 +17,29 @@ use super::changes::Changes;
 use super::dead_letters::DeadLetters;
 use super::keys::Keys;
 use super::messages::Worker;
+use super::reservation::Reservation;
 use super::stamp::{Scope, Stamp};
+use super::suspects::Suspects;
 use super::{Context, Definition, GRACE_PERIOD, visibility};
 use crate::cluster::{QueueId, QueueOrder, QueueRetention};
-use crate::replica::queue_limits::UNACKED_GUARANTEED;
+use crate::replica::queue_limits::{
+    LOOK_AHEAD_MAX, REOPENED_EXTRA, UNACKED_GUARANTEED, UNACKED_SHARED_MAX,
+};
 use crate::replica::{OffsetSet, QueueState, Visibility};
 
-/// After this many lost workers, a message is delivered alone.
-pub(super) const LOST_WORKERS_MAX: u32 = 2;
+/// How a lock reaches the next leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Durability {
+    /// Only by a hand-off, or if its worker reports it.
+    Memory,
+    /// Through the log state.
+    Stored,
+    /// As an earlier leader's reservation, under which a worker may or may not hold the message.
+    Reserved,
+}
 
 /// A worker's hold on a message.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Lock {
     pub(super) worker: Worker,
     pub(super) stamp: Stamp,
@@ -39,6 +51,7 @@ pub(super) struct Lock {
     pub(super) reliance: Duration,
     /// While its worker has no stream: the running time at which that worker counts as lost.
     pub(super) orphaned_until: Option<Duration>,
+    pub(super) durability: Durability,
 }
 
 /// Messages that are not delivered because a worker that the leader does not know may hold them.
@@ -52,7 +65,7 @@ pub(super) struct Grace {
 /// A queue's state on the leader of one partition.
 ///
 /// Invariant: everything below but `state` concerns only unfinished messages below `frontier`. Such
-/// a message is in at most one of `ready`, `ready_alone`, `locks`, `backoffs` and the uncommitted
+/// a message is in at most one of `ready`, `suspects`, `locks`, `backoffs` and the uncommitted
 /// changes. If it is in none, it waits for its order, the grace period, the relay or an operator.
 #[derive(Debug)]
 pub(in crate::queues) struct Queue {
@@ -66,13 +79,9 @@ pub(in crate::queues) struct Queue {
     pub(super) frontier: u64,
     /// May include offsets without a message, which are discovered when they are read.
     pub(super) ready: OffsetSet,
-    /// Ready messages that may have crashed their workers.
-    pub(super) ready_alone: BTreeSet<u64>,
+    pub(super) suspects: Suspects,
     pub(super) locks: BTreeMap<u64, Lock>,
-    /// The locked messages that were delivered alone.
-    pub(super) locked_alone: BTreeSet<u64>,
-    /// The worker that gets nothing so that it becomes idle, and until when it is waited for.
-    pub(super) draining: Option<(Worker, Duration)>,
+    pub(super) reservation: Reservation,
     /// When each delayed message becomes ready.
     pub(super) backoffs: BTreeMap<u64, Duration>,
     /// No lock or backoff ends before this time.
@@ -103,10 +112,9 @@ impl Queue {
             writing: Changes::default(),
             frontier: 0,
             ready: OffsetSet::default(),
-            ready_alone: BTreeSet::new(),
+            suspects: Suspects::default(),
             locks: BTreeMap::new(),
-            locked_alone: BTreeSet::new(),
-            draining: None,
+            reservation: Reservation::default(),
             backoffs: BTreeMap::new(),
             next_timer: None,
             next_orphan: None,
@@ -144,6 +152,7 @@ impl Queue {
             queue.start_grace_period(queue.state.unfinished(0..context.takeover.offset));
         }
         queue.rebuild();
+        queue.restore_locks();
         if let Some(hand_off) = hand_off {
             queue.take_over_locks(hand_off);
         }
@@ -152,7 +161,10 @@ impl Queue {
     }
 
     pub(super) fn configure(&mut self, definition: &Definition) {
-        self.definition.clone_from(definition);
+        let before = std::mem::replace(&mut self.definition, definition.clone());
+        if before.settings.max_deliveries != definition.settings.max_deliveries {
+            self.review_suspects();
+        }
         let stored = self.pending.retention.or(self.writing.retention);
         let retention = retention_mode(definition);
         if retention != stored.unwrap_or(self.state.retention) {
@@ -227,20 +239,43 @@ impl Queue {
         self.failure(offset).is_some_and(|failed| failed.state() != FailedMessageState::Delayed)
     }
 
-    fn is_suspect(&self, offset: u64) -> bool {
-        self.failure(offset).is_some_and(|failed| failed.lost_workers >= LOST_WORKERS_MAX)
-    }
-
     /// Returns the number of unfinished offsets below the frontier.
     pub(super) fn unacked(&self) -> u64 {
         let reopening = self.pending.reopened + self.writing.reopened;
         self.frontier.saturating_sub(self.state.finished_count()) + reopening
     }
 
+    /// Returns what [`Self::unacked`] would be on a leader that took over the reservation.
+    pub(super) fn unacked_or_reserved(&self) -> u64 {
+        self.unacked().saturating_add(self.reservation.end_offset().saturating_sub(self.frontier))
+    }
+
     /// Returns by how much [`Self::unacked`] may grow.
     pub(super) fn room(&self) -> u64 {
-        let share = self.context.unacked_share.max(UNACKED_GUARANTEED);
-        share.min(self.definition.settings.unacked_max.into()).saturating_sub(self.unacked())
+        self.room_if_waiting(self.keys.waiting())
+    }
+
+    /// Returns the room if this many messages wait for their key. Within the look-ahead, they do not
+    /// count towards `unacked_max`, so that one key's backlog does not block the other keys.
+    pub(super) fn room_if_waiting(&self, waiting: u64) -> u64 {
+        let unacked_max = u64::from(self.definition.settings.unacked_max);
+        let exempt = waiting.min(self.context.look_ahead.saturating_sub(unacked_max));
+        self.room_within(unacked_max + exempt, UNACKED_SHARED_MAX)
+    }
+
+    /// Returns how many finished messages may be reopened. Messages that wait for their key cannot
+    /// use up this room.
+    pub(super) fn reopen_room(&self) -> u64 {
+        match self.order() {
+            QueueOrder::Key => self
+                .room_within(LOOK_AHEAD_MAX + REOPENED_EXTRA, UNACKED_SHARED_MAX + REOPENED_EXTRA),
+            QueueOrder::None | QueueOrder::Partition => self.room(),
+        }
+    }
+
+    fn room_within(&self, own_max: u64, shared_max: u64) -> u64 {
+        let share = shared_max.saturating_sub(self.context.unacked_elsewhere);
+        share.max(UNACKED_GUARANTEED).min(own_max).saturating_sub(self.unacked())
     }
 
     pub(super) fn reason_bytes(&self) -> usize {
@@ -249,7 +284,11 @@ impl Queue {
 
     /// Moves the frontier past `offset`, unless that would exceed the limit.
     pub(super) fn admit(&mut self, offset: u64) -> bool {
-        let is_admitted = offset < self.frontier || offset - self.frontier < self.room();
+        self.admit_within(offset, self.room())
+    }
+
+    pub(super) fn admit_within(&mut self, offset: u64, room: u64) -> bool {
+        let is_admitted = offset < self.frontier || offset - self.frontier < room;
         if is_admitted {
             self.advance_frontier(offset + 1);
         }
@@ -293,7 +332,7 @@ impl Queue {
             || !self.is_in_order(offset);
         match (is_held_back, self.is_suspect(offset)) {
             (true, _) => {}
-            (false, true) => _ = self.ready_alone.insert(offset),
+            (false, true) => _ = self.suspects.ready.insert(offset),
             (false, false) => self.ready.insert(offset..offset + 1),
         }
     }
@@ -314,7 +353,7 @@ impl Queue {
     /// Takes messages out of the ready ones, until they are offered again.
     pub(super) fn hold_back(&mut self, offsets: Range<u64>) {
         self.ready.remove(offsets.clone());
-        self.ready_alone.extract_if(offsets, |_| true).for_each(drop);
+        self.suspects.ready.extract_if(offsets, |_| true).for_each(drop);
     }
 
     /// Makes messages neither ready nor delayed.
@@ -354,8 +393,9 @@ impl Queue {
     pub(super) fn lock(&mut self, offset: u64, lock: Lock) {
         self.withdraw(offset..offset + 1);
         self.occupy_order(offset);
-        if self.is_suspect(offset) {
-            self.locked_alone.insert(offset);
+        self.reservation.locked(offset);
+        if self.needs_idle_worker(offset, &lock.worker) {
+            self.suspects.locked_alone.insert(offset);
         }
         self.set_timer(lock.expires_at);
         self.next_orphan = self.next_orphan.into_iter().chain(lock.orphaned_until).min();
@@ -375,7 +415,7 @@ impl Queue {
     /// Removes a message's lock, and returns whether it had one.
     pub(super) fn unlock(&mut self, offset: u64) -> bool {
         self.keys.unlocked(offset);
-        self.locked_alone.remove(&offset);
+        self.suspects.locked_alone.remove(&offset);
         self.locks.remove(&offset).is_some()
     }
 

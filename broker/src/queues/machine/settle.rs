@@ -8,10 +8,11 @@ use highwater_proto::internal::{FailedMessage, FailedMessageState};
 use super::messages::{
     Action, Disconnect, Outcome, Receipt, Settlement, Worker, WorkerKind, shortened,
 };
-use super::queue::{LOST_WORKERS_MAX, Queue};
+use super::queue::{Durability, Queue};
 use super::stamp::Stamp;
+use super::suspects::LOST_WORKERS_MAX;
 use super::{GRACE_PERIOD, LOCK_RELIANCE};
-use crate::cluster::{OnFailure, QUEUE_DELAYS};
+use crate::cluster::{OnFailure, QUEUE_DELAYS, QueueOrder};
 
 /// Longer reasons are shortened.
 pub(super) const REASON_BYTES_MAX: usize = 1_024;
@@ -37,7 +38,12 @@ impl Queue {
         let receipts = settlements.iter().flat_map(|settlement| {
             settlement.receipts.iter().map(|receipt| (&settlement.action, *receipt))
         });
-        receipts.map(|(action, receipt)| self.settle_one(worker, action, receipt)).collect()
+        let held = self.locks.len();
+        let outcomes = receipts.map(|(action, it)| self.settle_one(worker, action, it)).collect();
+        if self.stores_locks_of(worker) && self.locks.len() < held {
+            self.reservation.settled(self.now(), held - self.locks.len());
+        }
+        outcomes
     }
 
     fn settle_one(&mut self, worker: &Worker, action: &Action, receipt: Receipt) -> Outcome {
@@ -47,6 +53,9 @@ impl Queue {
         else {
             return Outcome::Stale;
         };
+        if !stamp.has_epoch(self.context.takeover.leader_epoch) {
+            self.claim_reserved(offset, stamp);
+        }
         let lock = self.locks.get(&offset);
         let is_valid = match (action, lock) {
             (_, Some(lock)) if lock.stamp == stamp => true,
@@ -60,7 +69,10 @@ impl Queue {
 
     /// Admits a message that an earlier leader may have delivered.
     fn admit_delivered(&mut self, offset: u64) -> bool {
-        offset < self.frontier.max(self.context.takeover.offset) && self.admit(offset)
+        // The keys before it are not known yet, so all of those messages may be waiting.
+        let waiting = if self.order() == QueueOrder::Key { u64::MAX } else { 0 };
+        offset < self.frontier.max(self.context.takeover.offset)
+            && self.admit_within(offset, self.room_if_waiting(waiting))
     }
 
     /// Restores a lock that an earlier leader granted, unless it is known to have ended.
@@ -88,6 +100,7 @@ impl Queue {
     /// a trace those that earlier leaders locked, and an operator can reset the count of failures.
     fn is_disputable(&self, offset: u64, stamp: Stamp) -> bool {
         self.grace.offsets.contains(offset)
+            && self.locks.get(&offset).is_none_or(|lock| lock.durability == Durability::Memory)
             && !(stamp.has_epoch(self.context.takeover.previous_epoch)
                 && stamp.has_resets(self.state.resets))
     }
@@ -122,7 +135,10 @@ impl Queue {
 
     fn act(&mut self, worker: &Worker, action: &Action, offset: u64) -> Outcome {
         match action {
-            Action::Acknowledge => self.acknowledge(offset),
+            Action::Acknowledge => {
+                self.suspects.successes += usize::from(self.is_suspect(offset));
+                self.acknowledge(offset);
+            }
             Action::Retry { delay, reason } => {
                 self.fail(offset, Failure::Retried { delay: *delay, reason });
             }
@@ -165,12 +181,21 @@ impl Queue {
         } else if self.is_disputable(offset, stamp) {
             Outcome::Unconfirmed
         } else {
+            match self.stores_locks_of(worker) {
+                true => self.store_before_response(offset),
+                false => self.set_durability(offset, Durability::Memory),
+            }
             Outcome::Done
         }
     }
 
-    fn release(&mut self, offset: u64, delay: Duration) {
+    pub(super) fn release(&mut self, offset: u64, delay: Duration) {
         if delay.is_zero() {
+            if self.may_have_stored_lock(offset) {
+                // Until this commits, a new leader would prefer that lock to the next worker's.
+                self.pending.locks.insert(offset..offset + 1);
+                self.pending.released.insert(offset..offset + 1);
+            }
             self.unlock(offset);
             return self.offer(self.first_like(offset));
         }
@@ -180,6 +205,9 @@ impl Queue {
     }
 
     fn fail(&mut self, offset: u64, failure: Failure<'_>) {
+        if self.is_suspect(offset) {
+            self.suspects.successes = 0;
+        }
         let settings = &self.definition.settings;
         let failures = self.failures(offset).saturating_add(1);
         let (delay, reason) = match failure {
@@ -199,10 +227,11 @@ impl Queue {
             OnFailure::Keep => (FailedMessageState::Stuck, Duration::ZERO),
             OnFailure::Drop => return self.discard(offset),
         };
-        // An expired lock is the only sign that a worker without a connection is gone.
+        // An expired lock is the only sign that a worker hangs, or that one without a stream is gone.
         let is_lost = matches!(
             failure,
-            Failure::WorkerLost | Failure::LockExpired { kind: WorkerKind::Request }
+            Failure::WorkerLost
+                | Failure::LockExpired { kind: WorkerKind::Request | WorkerKind::Stream }
         );
         let lost_workers =
             self.failure(offset).map_or(0, |before| before.lost_workers) + u32::from(is_lost);
@@ -245,10 +274,12 @@ impl Queue {
     }
 
     pub(in crate::queues) fn disconnect(&mut self, worker: &Worker, how: Disconnect) {
-        self.draining.take_if(|(draining, _)| draining.is(worker));
+        self.suspects.draining.take_if(|(draining, _)| draining.is(worker));
         // The worker may have moved locks to a new stream before the old one is seen to be broken.
-        let has_moved =
-            |holder: &Worker| how == Disconnect::Broken && holder.stream_id != worker.stream_id;
+        let has_moved = |holder: &Worker| {
+            matches!(how, Disconnect::Broken | Disconnect::Silent)
+                && holder.stream_id != worker.stream_id
+        };
         let held = self
             .locks
             .iter()
@@ -258,6 +289,13 @@ impl Queue {
             match how {
                 Disconnect::Clean => self.release(offset, Duration::ZERO),
                 Disconnect::Lost => self.fail(offset, Failure::WorkerLost),
+                Disconnect::Silent => {
+                    if self.context.stores_locks
+                        && !self.is_disputable(offset, self.locks[&offset].stamp)
+                    {
+                        self.set_durability(offset, Durability::Stored);
+                    }
+                }
                 Disconnect::Broken => {
                     let until = self.context.running + GRACE_PERIOD;
                     self.next_orphan.get_or_insert(until);
@@ -279,7 +317,12 @@ impl Queue {
                 .then_some((*offset, Failure::LockExpired { kind: lock.worker.kind })),
         });
         for (offset, failure) in ended.collect::<Vec<_>>() {
-            self.fail(offset, failure);
+            match self.locks[&offset].durability {
+                // No worker is known to have received it.
+                Durability::Reserved => self.release(offset, Duration::ZERO),
+                Durability::Stored if self.is_storing_lock(offset) => {}
+                Durability::Stored | Durability::Memory => self.fail(offset, failure),
+            }
         }
     }
 }

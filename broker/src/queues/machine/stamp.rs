@@ -1,7 +1,7 @@
 //! The content of delivery IDs.
 //!
-//! Locks are not stored, so a delivery ID carries what a later leader needs to judge a worker's
-//! claim to one. From the highest bit, it has these fields, each of which wraps around:
+//! A stream's locks are not stored, so a delivery ID carries what a later leader needs to judge a
+//! worker's claim to one. From the highest bit, it has these fields, each of which wraps around:
 //!
 //! ```text
 //! 16  the leader epoch
@@ -53,6 +53,12 @@ impl Stamp {
         };
         let sum = scope.into_iter().chain([self.0, offset]).fold(1, mix);
         self.0 << CHECKSUM_BITS | sum >> (64 - CHECKSUM_BITS)
+    }
+
+    /// Returns whether the leader that issued `earlier` issued this stamp soon after it.
+    pub(super) fn follows(self, earlier: Self) -> bool {
+        let distance = place(COUNTER, self.0.wrapping_sub(earlier.0));
+        self.has_epoch(earlier.0 >> EPOCH.0) && (1..1 << (COUNTER.1 - 1)).contains(&distance)
     }
 
     pub(super) fn has_epoch(self, leader_epoch: u64) -> bool {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{
-    Action, Definition, Definitions, Delivery, LogBounds, Machine, Next, Outcome, Queue, Receipt,
-    Settlement, Takeover, Worker,
+    Action, Availability, Definition, Definitions, Delivery, LogBounds, Machine, Next, Outcome,
+    Queue, Receipt, STORED_LOCKS_LEVEL, Settlement, Takeover, Worker,
 };
 use crate::cluster::{QueueId, QueueSettings};
 use crate::coordinator::Now;
@@ -15,7 +15,11 @@ use crate::replica::{QueueState, QueueStates};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::queues) enum Slot {
     Gap,
-    Message { key: Option<Vec<u8>> },
+    /// A gap that compaction has left.
+    Compacted,
+    Message {
+        key: Option<Vec<u8>>,
+    },
 }
 
 /// Locks up to `count` messages. `read` returns `None` for an offset that cannot be read. Also
@@ -27,33 +31,40 @@ pub(in crate::queues) fn acquire(
     read: impl Fn(u64) -> Option<Slot>,
 ) -> (Vec<Delivery>, bool) {
     let (mut chosen, mut must_drain) = (Vec::<u64>::new(), false);
-    'steps: while !must_drain {
+    let compacted_end = |offset| if read(offset) == Some(Slot::Compacted) { offset + 1 } else { 0 };
+    let mut is_complete = false;
+    'steps: while !is_complete {
         let from = chosen.last().map(|last| last + 1);
-        let (offsets, is_alone) = match queue.next(worker, true, from, count - chosen.len()) {
-            Next::Read(offsets) => (offsets, false),
+        let next = queue.next(worker, Availability::IDLE, from, count - chosen.len());
+        let are_suspects = !matches!(next, Next::Read(_));
+        let (offsets, is_alone) = match next {
+            Next::Read(offsets) | Next::ReadSuspects(offsets) => (offsets, false),
             Next::ReadAlone(offset) => (vec![offset], true),
             Next::Scan(offset) => {
                 let keys = match read(offset) {
                     Some(Slot::Message { key }) => Some((offset, key)),
-                    Some(Slot::Gap) => None,
+                    Some(Slot::Gap | Slot::Compacted) => None,
                     None => break,
                 };
                 queue.scanned(
                     offset..offset + 1,
                     keys.iter().map(|(at, key)| (*at, key.as_deref())),
+                    compacted_end(offset),
                 );
                 continue;
             }
             Next::Drain => return (Vec::new(), true),
-            Next::Nothing => break,
+            Next::Nothing | Next::Respond => break,
         };
         for offset in offsets {
             match read(offset) {
                 Some(Slot::Message { .. }) => {
                     chosen.push(offset);
-                    must_drain = is_alone;
+                    (must_drain, is_complete) = (is_alone, are_suspects);
                 }
-                Some(Slot::Gap) => queue.skip_gap(offset..offset + 1),
+                Some(Slot::Gap | Slot::Compacted) => {
+                    queue.skip_gap(offset..offset + 1, compacted_end(offset))
+                }
                 None => break 'steps,
             }
         }
@@ -73,6 +84,8 @@ pub(super) struct TestPartition {
     /// The first offset of an open transaction.
     pub(super) open_transaction: Option<u64>,
     pub(super) now: Duration,
+    pub(super) clock_error_ms: i64,
+    pub(super) is_time_disputed: bool,
     pub(super) definitions: Definitions,
     /// The entry that is being written.
     pub(super) writing: Option<highwater_proto::internal::QueuesEntry>,
@@ -82,7 +95,8 @@ pub(super) struct TestPartition {
 impl TestPartition {
     /// Creates a partition with one started queue, whose settings `configure` changes.
     pub(super) fn new(configure: impl FnOnce(&mut QueueSettings)) -> Self {
-        let definitions = Definitions::default();
+        let definitions =
+            Definitions { feature_level: STORED_LOCKS_LEVEL, ..Definitions::default() };
         let takeover = Takeover { leader_epoch: 1, ..Takeover::default() };
         let (stored, now, log) = Default::default();
         let mut partition = Self {
@@ -92,6 +106,8 @@ impl TestPartition {
             log_start: 0,
             open_transaction: None,
             now: Duration::ZERO,
+            clock_error_ms: 0,
+            is_time_disputed: false,
             definitions,
             writing: None,
             epoch: 1,
@@ -124,7 +140,8 @@ impl TestPartition {
     }
 
     fn time(&self) -> Now {
-        Now { monotonic: self.now, wall_ms: self.now.as_millis().try_into().unwrap() }
+        let wall_ms = i64::try_from(self.now.as_millis()).unwrap() + self.clock_error_ms;
+        Now { monotonic: self.now, wall_ms }
     }
 
     fn bounds(&self) -> LogBounds {
@@ -221,6 +238,7 @@ impl TestPartition {
             leader_epoch: self.epoch,
             previous_epoch: self.epoch - 1,
             offset: self.log.len() as u64,
+            is_time_disputed: self.is_time_disputed,
         };
         self.writing = None;
         self.machine = Machine::new(

@@ -1,5 +1,8 @@
 //! Tests of the rules of a queue, one at a time.
 
+mod stored_locks;
+mod suspects;
+
 use std::time::Duration;
 
 use highwater_proto::v1::{QueueCounts, QueuePartitionState as State};
@@ -7,13 +10,15 @@ use prost::Message as _;
 
 use super::testing::{QUEUE, Slot, TestPartition};
 use super::{
-    Action, Delivery, Disconnect, GRACE_PERIOD, Intent, LOCK_RELIANCE, Outcome, Receipt,
-    RelayResult, RelayStep, Reopening, Selection, Worker,
+    Action, Availability, Delivery, Disconnect, GRACE_PERIOD, Intent, LOCK_RELIANCE, Outcome,
+    Receipt, RelayResult, RelayStep, Reopening, Selection, Worker,
 };
 use crate::cluster::{OnFailure, QueueOrder, QueueSettings};
 use crate::error::BrokerError;
 use crate::relay;
-use crate::replica::queue_limits::{REASONS_BYTES_MAX, UNACKED_GUARANTEED, UNACKED_SHARED_MAX};
+use crate::replica::queue_limits::{
+    LOOK_AHEAD_MAX, REASONS_BYTES_MAX, REOPENED_EXTRA, UNACKED_GUARANTEED, UNACKED_SHARED_MAX,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MOMENT: Duration = Duration::from_millis(20);
@@ -206,6 +211,51 @@ fn a_failing_message_holds_back_only_its_own_key() {
 }
 
 #[test]
+fn the_backlog_of_one_key_blocks_neither_other_keys_nor_reopening() {
+    let mut partition = TestPartition::new(|settings| settings.order = QueueOrder::Key);
+    partition.publish([vec!["hot"; 12_000], vec!["other"], vec!["hot"; 12_000]].concat());
+    let held = partition.take(1);
+    assert_eq!(offsets(&held), [0, 12_000]);
+    let queue = partition.queue();
+    assert_eq!((queue.unacked(), queue.reopen_room()), (LOOK_AHEAD_MAX, REOPENED_EXTRA));
+    partition.fail_over();
+    assert_eq!(partition.act(Action::Extend, held[1]), Outcome::Done);
+}
+
+#[test]
+fn messages_that_wait_for_their_key_do_not_raise_the_limit_of_those_in_flight() {
+    let mut partition = TestPartition::new(|it| (it.order, it.unacked_max) = (QueueOrder::Key, 2));
+    partition.publish(["a", "a", "a", "b", "c"]);
+    assert_eq!(offsets(&partition.take(1)), [0, 3]);
+    assert!(!partition.queue().is_ready());
+}
+
+#[test]
+fn compacted_messages_count_as_expired_once() {
+    for order in [QueueOrder::None, QueueOrder::Key] {
+        let mut partition = with_messages(4, |settings| settings.order = order);
+        (partition.log[1], partition.log[2]) = (Slot::Compacted, Slot::Compacted);
+        for _generation in 0..2 {
+            let delivered = partition.take(1);
+            assert_eq!(offsets(&delivered), [0, 3]);
+            for delivery in delivered {
+                partition.act(Action::Acknowledge, delivery);
+            }
+            partition.queue().retry(&Selection::Offsets(vec![1])).unwrap();
+            partition.commit_all();
+            assert_eq!(offsets(&partition.take(1)), NONE);
+            partition.commit_all();
+            assert_eq!(
+                partition.counts(),
+                QueueCounts { acknowledged: 2, expired: 2, ..Default::default() }
+            );
+            partition.queue().seek(0).unwrap();
+            partition.commit_all();
+        }
+    }
+}
+
+#[test]
 fn the_limit_of_unacknowledged_messages_stops_new_deliveries() {
     let mut partition = with_messages(10, |settings| settings.unacked_max = 3);
     let held = partition.take(1);
@@ -315,9 +365,7 @@ fn after_two_expired_requests_a_message_is_delivered_alone() {
     let worker = Worker::request("w");
     for _ in 0..2 {
         assert_eq!(offsets(&partition.acquire(&worker, 10)), [0, 1]);
-        partition.now += lock;
-        partition.queue().expire_locks();
-        partition.commit_all();
+        partition.wait(lock);
     }
     assert_eq!(offsets(&partition.acquire(&worker, 10)), [0]);
 }
@@ -421,7 +469,7 @@ fn a_leader_without_a_lease_grants_no_lock() {
     now.monotonic += SECOND;
     partition.machine.observe(now, log);
     let queue = partition.machine.queue(QUEUE).unwrap();
-    queue.next(&worker(1), true, None, 1);
+    queue.next(&worker(1), Availability::IDLE, None, 1);
     assert_eq!(offsets(&queue.deliver(&worker(1), &[0])), NONE);
 }
 

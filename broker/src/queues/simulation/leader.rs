@@ -20,6 +20,7 @@ use crate::queues::machine::{
 use crate::relay;
 use crate::replica::simulation::{Address, Cluster, Pending, Phase, poll_now};
 use crate::replica::{AppendTicket, PartitionHandle, QueueStates, RELAY_PRODUCER_IDS, Source};
+use crate::time::TOLERANCE_MS;
 
 /// The dead-letter topic rejects the messages whose offset is a multiple of this.
 const REJECTED_OFFSETS: u64 = 11;
@@ -62,14 +63,18 @@ struct Running {
     /// Each relay's attempt in flight, and its deadline.
     attempts: BTreeMap<QueueId, (u32, Duration)>,
     wants_transfer: bool,
+    /// Whether it has delivered under a reservation since its last entry.
+    has_used_reservation: bool,
 }
 
+/// Returns a node's cluster time. Those of different nodes are as far apart as is tolerated.
 fn time(cluster: &Cluster<'_>, node: u64) -> Now {
-    Now { monotonic: cluster.now(), wall_ms: cluster.wall_ms(node) }
+    let wall = cluster.now() + Duration::from_millis(node % 2 * TOLERANCE_MS);
+    Now { monotonic: cluster.now(), wall_ms: wall.as_millis().try_into().expect("a run is short") }
 }
 
 /// Returns the record at `offset`, unless it was deleted.
-fn record(handle: &PartitionHandle, offset: u64) -> Option<RecordView> {
+pub(super) fn record(handle: &PartitionHandle, offset: u64) -> Option<RecordView> {
     let entry = handle.read(offset, 0, Source::Leader).ok()?.entries.into_iter().next()?;
     let records = BatchView::parse(entry.payload).and_then(|batch| batch.records());
     records.expect("the batch is valid").flatten().find(|it| it.offset.cast_unsigned() == offset)
@@ -104,7 +109,17 @@ impl Leader {
             Some(_) => "leaders loaded with a hand-off",
             None => "leaders loaded without a hand-off",
         });
+        for (_, lock) in stored.by_id.values().flat_map(|queue| queue.locks.iter()) {
+            cluster.count(if lock.is_reserved {
+                "reservations restored"
+            } else {
+                "locks restored"
+            });
+        }
         match context.bug {
+            Some(Bug::LocksNotRestored) => {
+                stored.by_id.values_mut().for_each(|it| it.locks = Default::default())
+            }
             Some(Bug::NoGracePeriod) => {
                 _ = stored.hand_off.get_or_insert_with(QueueHandOff::default)
             }
@@ -125,6 +140,7 @@ impl Leader {
             leader_epoch: self.epoch,
             previous_epoch: previous.leader_epoch,
             offset: previous.end_offset,
+            is_time_disputed: cluster.fault_chance(100),
         };
         let (now, log) = (time(cluster, self.node), (&self.handle.replica_view()).into());
         let mut machine = Machine::new(stored, &context.definitions, takeover, now, log);
@@ -139,6 +155,7 @@ impl Leader {
             replies: Vec::new(),
             attempts: BTreeMap::new(),
             wants_transfer: false,
+            has_used_reservation: false,
         }
     }
 }
@@ -171,7 +188,8 @@ impl Running {
                 self.receive(cluster, context, from, message);
             }
             self.reply(cluster, context);
-            self.operate(cluster);
+            self.operate(cluster, context);
+            self.compact(cluster, context);
         }
         self.hand_off(cluster);
         for queue in [KEYED, UNORDERED] {
@@ -184,13 +202,19 @@ impl Running {
                 return true;
             }
         }
-        self.begin_write(cluster);
+        self.begin_write(cluster, context);
         true
     }
 
-    fn begin_write(&mut self, cluster: &mut Cluster<'_>) {
-        if let Some(entry) = self.machine.take_entry() {
+    fn begin_write(&mut self, cluster: &mut Cluster<'_>, context: &Context) {
+        if let Some(mut entry) = self.machine.take_entry() {
+            if context.bug == Some(Bug::ReservationNotStored) {
+                for change in entry.changes.values_mut() {
+                    change.locked.retain(|it| it.lock.as_ref().is_some_and(|it| !it.is_reserved));
+                }
+            }
             self.write = Some(Write { entry, attempt: None });
+            self.has_used_reservation = false;
         }
         match &mut self.write {
             Some(Write { entry, attempt: attempt @ None }) => {
@@ -198,6 +222,9 @@ impl Running {
                 *attempt = ticket.ok().map(|ticket| (ticket, cluster.now()));
             }
             Some(_) => _ = cluster.boundary(self.node, "faults: while changes are replicated"),
+            None if self.has_used_reservation => {
+                _ = cluster.boundary(self.node, "faults: after a reserved delivery")
+            }
             None => {}
         }
     }
@@ -245,11 +272,21 @@ impl Running {
             Message::Request { queue, worker, sent_at, request }
                 if !self.machine.is_handing_off() =>
             {
-                let stores_nothing = !matches!(&request, Request::Settle(it) if !matches!(it.action, Action::Extend));
                 let Some(response) = self.serve(cluster, context, queue, &worker, request) else {
                     return;
                 };
-                let waits = !stores_nothing && context.bug != Some(Bug::EarlyConfirmation);
+                let stores = match &response {
+                    Response::Delivered(receipts) => {
+                        self.machine.queue(queue).is_some_and(|queue| {
+                            receipts.iter().any(|it| queue.is_storing_lock(it.offset))
+                        })
+                    }
+                    Response::Settled(it, _) => {
+                        !(worker.has_stream() && matches!(it.action, Action::Extend))
+                    }
+                };
+                self.has_used_reservation |= !stores && !worker.has_stream();
+                let waits = stores && context.bug != Some(Bug::EarlyConfirmation);
                 let awaited_entry = if waits { self.machine.awaited_entry() } else { 0 };
                 self.replies.push(Reply { awaited_entry, to: from, queue, sent_at, response });
             }
@@ -274,7 +311,7 @@ impl Running {
     ) -> Option<Response> {
         let (handle, takeover) = (&self.handle, self.takeover);
         let queue = self.machine.queue(id).filter(|queue| queue.is_started())?;
-        if cluster.fault_chance(10) {
+        if worker.has_stream() && cluster.fault_chance(10) {
             cluster.count("streams broken");
             queue.disconnect(worker, Disconnect::Broken);
             return None;
@@ -285,7 +322,11 @@ impl Running {
                     let is_hidden =
                         context.bug == Some(Bug::KeysNotRestored) && offset < takeover.offset;
                     let key = record(handle, offset)?.key.filter(|_| !is_hidden);
-                    Some(Slot::Message { key: key.map(Vec::from) })
+                    Some(match context.is_compacted(offset) {
+                        true if context.bug == Some(Bug::CompactedAsMarker) => Slot::Gap,
+                        true => Slot::Compacted,
+                        false => Slot::Message { key: key.map(Vec::from) },
+                    })
                 };
                 let (deliveries, must_drain) = acquire(queue, worker, count, read);
                 for delivery in &deliveries {
@@ -340,7 +381,7 @@ impl Running {
     }
 
     /// Occasionally seeks, retries or skips, as an operator.
-    fn operate(&mut self, cluster: &mut Cluster<'_>) {
+    fn operate(&mut self, cluster: &mut Cluster<'_>, context: &Context) {
         let id = if cluster.random().random() { KEYED } else { UNORDERED };
         let recent =
             self.handle.high_watermark().saturating_sub(cluster.random().random_range(1..30));
@@ -355,7 +396,7 @@ impl Running {
             }
             _ if cluster.phase() != Phase::Faulty => return,
             30..50 => ("messages retried", matches!(queue.retry(&Selection::AllStuck), Ok(1..))),
-            50..60 => (
+            50..60 if !context.is_compacted(recent) => (
                 "messages retried",
                 matches!(queue.retry(&Selection::Offsets(vec![recent])), Ok(1)),
             ),
@@ -364,6 +405,15 @@ impl Running {
         };
         if has_changed {
             cluster.count(label);
+        }
+    }
+
+    /// Occasionally compacts, as if no queue held compaction back.
+    fn compact(&self, cluster: &mut Cluster<'_>, context: &mut Context) {
+        if let Some(compaction) = &mut context.compaction
+            && cluster.fault_chance(5)
+        {
+            context.oracle.compacted(compaction.run(&self.handle, self.handle.high_watermark()));
         }
     }
 
@@ -410,8 +460,12 @@ impl Running {
                 queue.finish_relay_step(RelayResult::Prepared { intent, rejected });
             }
             Some(RelayStep::Send { target, route, letters, .. }) => {
-                let originals: Vec<_> =
-                    letters.iter().map(|it| record(&self.handle, it.offset)).collect();
+                let originals: Vec<_> = letters
+                    .iter()
+                    .map(|it| {
+                        record(&self.handle, it.offset).filter(|_| !context.is_compacted(it.offset))
+                    })
+                    .collect();
                 let letters: Vec<_> = letters.into_iter().zip(originals).collect();
                 let origin = Origin { queue: queue.definition(), topic: "jobs", partition: 0 };
                 let batch = origin.batch(&route, &letters, 0).expect("the letters fit");

@@ -2,8 +2,9 @@
 //! partition, under faults.
 //!
 //! [`worker`] has the clients. [`leader`] stands in for the async driver, and marks the step
-//! boundaries at which faults are injected. [`oracle`] checks invariants Q1 to Q7.
+//! boundaries at which faults are injected. [`oracle`] checks invariants Q1 to Q9.
 
+mod compaction;
 mod leader;
 mod oracle;
 mod tests;
@@ -18,11 +19,14 @@ use highwater_proto::v1::Acks;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
+use self::compaction::Compaction;
 use self::leader::Leader;
 use self::oracle::{Invariant, Oracle};
 use self::worker::Client;
-use super::machine::{Definition, Definitions, Outcome, Receipt, Settlement, Worker};
-use crate::cluster::{QUEUES_LEVEL, QueueId, QueueOrder, QueueRetention, QueueSettings};
+use super::machine::{
+    Definition, Definitions, Outcome, Receipt, STORED_LOCKS_LEVEL, Settlement, Worker,
+};
+use crate::cluster::{QueueId, QueueOrder, QueueRetention, QueueSettings};
 use crate::replica::simulation::{Address, Cluster, Delivery, Feature, Phase, Rpcs, poll_now};
 use crate::replica::{AppendTicket, PartitionSettings};
 
@@ -49,6 +53,12 @@ enum Bug {
     NewRelayProducer,
     /// A new leader does not find the queues, and starts them again.
     QueuesNotRestored,
+    /// A new leader ignores the stored locks.
+    LocksNotRestored,
+    /// A leader delivers under a reservation that it has left out of its entry.
+    ReservationNotStored,
+    /// A leader takes a compacted record for a transaction's marker.
+    CompactedAsMarker,
 }
 
 #[derive(Clone, Debug)]
@@ -95,6 +105,8 @@ struct Context {
     definitions: Definitions,
     bug: Option<Bug>,
     oracle: Oracle,
+    /// Set if the topic is compacted.
+    compaction: Option<Compaction>,
     rpcs: Rpcs<Message>,
     /// The last ID given to a worker, a producer or an attempt.
     last_id: u32,
@@ -104,6 +116,10 @@ impl Context {
     fn next_id(&mut self) -> u32 {
         self.last_id += 1;
         self.last_id
+    }
+
+    fn is_compacted(&self, offset: u64) -> bool {
+        self.compaction.as_ref().is_some_and(|it| it.has_removed(offset))
     }
 
     fn send_to_leader(
@@ -210,7 +226,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        QUEUES_LEVEL
+        STORED_LOCKS_LEVEL
     }
 
     fn set_up(
@@ -223,15 +239,18 @@ impl Feature for Simulation {
         let retention_bytes = [None, Some(16 << 10)][random.random_range(0..2)];
         self.context.source = add_partition(PartitionSettings { retention_bytes, ..settings });
         self.context.letters = add_partition(settings);
+        self.context.compaction = random.random::<bool>().then(Compaction::default);
+        self.context.definitions.feature_level = STORED_LOCKS_LEVEL;
         for (id, order) in [(KEYED, QueueOrder::Key), (UNORDERED, QueueOrder::None)] {
             let name = id.to_string();
             let retentions =
                 [QueueRetention::Topic, QueueRetention::Hold, QueueRetention::Acknowledged];
             let settings = QueueSettings {
                 order,
-                lock: Duration::from_secs(2),
-                lock_max: Duration::from_secs(5),
-                max_deliveries: 3,
+                // The longer lock outlasts an election and the grace period.
+                lock: Duration::from_secs([2, 5][random.random_range(0..2)]),
+                lock_max: Duration::from_secs(6),
+                max_deliveries: random.random_range(3..=4),
                 backoff: Duration::from_millis(100),
                 unacked_max: [40, 10_000][random.random_range(0..2)],
                 retention: retentions[random.random_range(0..retentions.len())],
@@ -244,7 +263,8 @@ impl Feature for Simulation {
             self.context.definitions.metadata_index = id;
         }
         let queue = |index: usize| [KEYED, UNORDERED][index % 2];
-        let client = |index| Client::new(index, queue(index), self.context.next_id());
+        let streams = 2 * random.random_range(0..=CLIENTS / 2);
+        let client = |index| Client::new(index, queue(index), index < streams, &mut self.context);
         self.clients = (0..CLIENTS).map(client).collect();
     }
 

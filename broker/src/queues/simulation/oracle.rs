@@ -35,6 +35,8 @@ pub(super) enum Invariant {
     Q6,
     /// Only a seek moves a floor backward.
     Q7,
+    /// A message that compaction removes before a worker finishes it counts as expired.
+    Q8,
     /// Every replica has the state that the log implies, whatever checkpoints and snapshots it used.
     Replicas,
 }
@@ -45,6 +47,8 @@ pub(super) struct HeldLock {
     pub(super) offset: u64,
     pub(super) client: usize,
     pub(super) requested_at: Duration,
+    /// Set if a seek ends the lock at once.
+    pub(super) generation: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,6 +89,8 @@ struct QueueModel {
     generation: u64,
     messages: BTreeMap<u64, History>,
     intent: Vec<u64>,
+    /// How many of the acknowledged messages count as expired.
+    compacted: u64,
 }
 
 /// Restricts the checks to one invariant, to show that it detects a bug by itself.
@@ -107,6 +113,8 @@ pub(super) struct Oracle {
     checks: Checks,
     /// The key of each committed message, by offset.
     keys: BTreeMap<u64, Option<Bytes>>,
+    /// The offsets that compaction has removed.
+    compacted: BTreeSet<u64>,
     /// The term of the last committed entry.
     term: u64,
     queues: BTreeMap<QueueId, QueueModel>,
@@ -173,6 +181,7 @@ impl Oracle {
         let (checks, queue) = (self.checks, self.queues.entry(id).or_default());
         if let Some(to) = change.seek_offset {
             queue.generation += 1;
+            queue.compacted = 0;
             let expired = queue.messages.iter().rfind(|(_, it)| it.state == State::Expired);
             let to = to.max(expired.map_or(0, |(offset, _)| offset + 1));
             for offset in self.keys.keys() {
@@ -201,6 +210,26 @@ impl Oracle {
         if let Some(route) = &change.route {
             queue.intent.clone_from(&route.intent);
         }
+        let (mut removed, mut unhandled) = (0, 0);
+        for offset in
+            OffsetSet::decode(&change.acknowledged).flat_map(|it| self.compacted.range(it))
+        {
+            let history = queue.messages.entry(*offset).or_default();
+            removed += u64::from(!history.is_finished());
+            if history.state == State::Open
+                && !history.is_reopened
+                && !history.is_acknowledgement_requested
+            {
+                cluster.count("messages compacted");
+                unhandled += 1;
+            }
+        }
+        queue.compacted += change.compacted;
+        checks.require(
+            Invariant::Q8,
+            (unhandled..=removed).contains(&change.compacted),
+            format_args!("{id} lost {unhandled} messages to compaction in {change:?}"),
+        );
         for (offsets, state) in
             [(&change.expired, State::Expired), (&change.acknowledged, State::Acknowledged)]
         {
@@ -222,6 +251,10 @@ impl Oracle {
                 }
             }
         }
+    }
+
+    pub(super) fn compacted(&mut self, offsets: Vec<u64>) {
+        self.compacted.extend(offsets);
     }
 
     pub(super) fn acknowledgements_requested(&mut self, queue: QueueId, receipts: &[Receipt]) {
@@ -260,8 +293,9 @@ impl Oracle {
         );
         let is_open =
             |it: &u64| queue.messages.get(it).is_none_or(|it| !it.is_finished() && !it.is_reopened);
-        let mut earlier =
-            (log_start..offset).filter(|it| self.keys.get(it) == self.keys.get(&offset));
+        let mut earlier = (log_start..offset).filter(|it| {
+            self.keys.get(it) == self.keys.get(&offset) && !self.compacted.contains(it)
+        });
         let overtaken = earlier.find(is_open).filter(|_| id == KEYED);
         self.checks.require(
             Invariant::Q4,
@@ -272,7 +306,11 @@ impl Oracle {
 
     pub(super) fn check_locks(&self, locks: impl Iterator<Item = HeldLock>) {
         let mut holders = BTreeMap::<_, BTreeSet<usize>>::new();
-        for HeldLock { queue, offset, client, requested_at } in locks {
+        for HeldLock { queue, offset, client, requested_at, generation } in locks {
+            if generation.zip(self.queues.get(&queue)).is_some_and(|(own, it)| own < it.generation)
+            {
+                continue;
+            }
             // A late acknowledgement ends every lock, and an operator may then reopen the message.
             let history = self.queues.get(&queue).and_then(|it| it.messages.get(&offset));
             if history.is_none_or(|it| it.finished_at.is_none_or(|at| at < requested_at)) {
@@ -301,8 +339,12 @@ impl Oracle {
             return;
         };
         let count = |state| queue.messages.values().filter(|it| it.state == state).count() as u64;
-        let stored =
-            [State::DeadLettering, State::Stuck, State::Acknowledged, State::Expired].map(count);
+        let stored = [
+            count(State::DeadLettering),
+            count(State::Stuck),
+            count(State::Acknowledged).saturating_sub(queue.compacted),
+            count(State::Expired) + queue.compacted,
+        ];
         let reported = [counts.dead_lettering, counts.stuck, counts.acknowledged, counts.expired];
         let sum = counts.ready + counts.in_flight + counts.delayed + reported.iter().sum::<u64>();
         let holds = stored == reported && sum == high_watermark.cast_unsigned();

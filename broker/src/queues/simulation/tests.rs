@@ -15,6 +15,7 @@ const EXPECTED: &[(&str, u64)] = &[
     ("dead letters appended", 200),
     ("dead letters repeated", 1),
     ("locks lost", 1),
+    ("locks restored", 100),
     ("streams broken", 100),
     ("workers crashed", 1),
     ("workers stalled", 1),
@@ -64,6 +65,16 @@ fn q3_detects_a_missing_grace_period() {
 }
 
 #[test]
+fn q3_detects_stored_locks_that_a_new_leader_ignores() {
+    assert_detects(Invariant::Q3, Bug::LocksNotRestored);
+}
+
+#[test]
+fn q3_detects_a_reservation_that_is_not_stored() {
+    assert_detects(Invariant::Q3, Bug::ReservationNotStored);
+}
+
+#[test]
 fn q4_detects_keys_that_a_new_leader_forgets() {
     assert_detects(Invariant::Q4, Bug::KeysNotRestored);
 }
@@ -81,4 +92,9 @@ fn q6_detects_an_intent_that_is_repeated_with_a_new_producer() {
 #[test]
 fn q7_detects_a_queue_that_starts_again() {
     assert_detects(Invariant::Q7, Bug::QueuesNotRestored);
+}
+
+#[test]
+fn q8_detects_compacted_messages_that_count_as_acknowledged() {
+    assert_detects(Invariant::Q8, Bug::CompactedAsMarker);
 }

@@ -8,7 +8,7 @@ use rand::Rng;
 
 use super::oracle::HeldLock;
 use super::{Context, Message, Request, Response};
-use crate::cluster::QueueId;
+use crate::cluster::{QueueId, QueueSettings};
 use crate::queues::machine::{Action, LOCK_RELIANCE, Outcome, Receipt, Settlement, Worker};
 use crate::replica::simulation::{Address, Cluster, Phase};
 
@@ -33,6 +33,9 @@ pub(super) struct Client {
     index: usize,
     queue: QueueId,
     worker: Worker,
+    /// For how long it relies on a lock after requesting it, and at most with all extensions.
+    reliance: Duration,
+    reliance_max: Duration,
     jobs: Vec<Job>,
     /// The offset and delivery ID of every message, because the network duplicates responses.
     seen: BTreeSet<(u64, u64)>,
@@ -41,10 +44,21 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(index: usize, queue: QueueId, id: u32) -> Self {
+    pub(super) fn new(
+        index: usize,
+        queue: QueueId,
+        has_stream: bool,
+        context: &mut Context,
+    ) -> Self {
         let (jobs, seen, pull_at, stalled_until) = Default::default();
-        let worker = Worker::stream(id.into(), "worker");
-        Self { index, queue, worker, jobs, seen, pull_at, stalled_until }
+        let QueueSettings { lock, lock_max, .. } = context.definitions.by_id[&queue].settings;
+        let (worker, reliance, reliance_max) = match has_stream {
+            true => {
+                (Worker::stream(context.next_id().into(), "worker"), LOCK_RELIANCE, Duration::MAX)
+            }
+            false => (Worker::request("worker"), lock, lock_max),
+        };
+        Self { index, queue, worker, reliance, reliance_max, jobs, seen, pull_at, stalled_until }
     }
 
     pub(super) fn valid_locks(&self, now: Duration) -> impl Iterator<Item = HeldLock> + '_ {
@@ -54,6 +68,7 @@ impl Client {
             offset: job.receipt.offset,
             client: self.index,
             requested_at: job.requested_at,
+            generation: (!self.worker.has_stream()).then_some(job.receipt.generation),
         })
     }
 
@@ -63,7 +78,7 @@ impl Client {
         sent_at: Duration,
         response: Response,
     ) {
-        let valid_until = sent_at + LOCK_RELIANCE;
+        let valid_until = sent_at + self.reliance;
         match response {
             Response::Delivered(receipts) => {
                 for receipt in receipts {
@@ -72,7 +87,7 @@ impl Client {
                     }
                     let work_ms = match cluster.random().random_range(0..20) {
                         _ if cluster.phase() != Phase::Faulty => 0..10,
-                        0 => 1_000..6_000,
+                        0 | 1 => 1_000..7_000,
                         _ => 0..400,
                     };
                     let (done_at, send_at) = (cluster.after(work_ms), cluster.after(200..400));
@@ -95,7 +110,8 @@ impl Client {
                     let job = &mut self.jobs[at];
                     match (&action, outcome) {
                         (Action::Extend, Outcome::Done) => {
-                            job.valid_until = job.valid_until.max(valid_until)
+                            let limit = job.requested_at.saturating_add(self.reliance_max);
+                            job.valid_until = job.valid_until.max(valid_until.min(limit));
                         }
                         (Action::Extend, Outcome::Unconfirmed) => {
                             cluster.count("locks unconfirmed")
@@ -115,7 +131,9 @@ impl Client {
             if cluster.random().random() {
                 cluster.count("workers crashed");
                 self.jobs.clear();
-                self.worker = Worker::stream(context.next_id().into(), "worker");
+                if self.worker.has_stream() {
+                    self.worker = Worker::stream(context.next_id().into(), "worker");
+                }
             } else {
                 cluster.count("workers stalled");
                 self.stalled_until = cluster.after(500..4_000);
@@ -129,7 +147,9 @@ impl Client {
             if job.action.is_none() && job.done_at <= now {
                 (job.action, job.send_at) = (Some(choose_action(cluster)), now);
             }
-            if job.send_at <= now {
+            // Without a stream, it extends a lock only shortly before its end.
+            let can_wait = job.action.is_none() && now + LOCK_RELIANCE < job.valid_until;
+            if job.send_at <= now && !can_wait {
                 job.send_at = cluster.after(200..400);
                 let action = job.action.clone().unwrap_or(Action::Extend);
                 requests.push(Request::Settle(Settlement { action, receipts: vec![job.receipt] }));

@@ -1,5 +1,7 @@
 //! Locks messages in the partitions that this node leads, within the limits of one response.
 
+pub(super) mod receipts;
+
 use std::time::Duration;
 
 use highwater_proto::v1;
@@ -8,8 +10,8 @@ use super::check_max;
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::cluster::QueueView;
 use crate::error::BrokerError;
-use crate::queues::{Demand, Message, Worker};
-use crate::service::{FaultPoint, Service, memory_bytes, wire_offset};
+use crate::queues::{Availability, Demand, Message, PendingLocks, Sequel, Worker};
+use crate::service::{FaultPoint, Service, memory_bytes};
 
 const WAIT_MS_MAX: usize = 60_000;
 const BYTES_DEFAULT: u64 = 1 << 20;
@@ -64,7 +66,8 @@ impl Service {
             let ready = ready.borrow();
             ready.range(first..).chain(ready.range(..first)).copied().collect()
         };
-        let mut delivery = v1::WorkDelivery::default();
+        let level = self.node.shared_view().feature_level;
+        let (mut delivery, mut pending) = (v1::WorkDelivery::default(), Vec::new());
         for partition in partitions {
             let acquiring =
                 async { self.queues.partition(queue, partition)?.acquire(worker, demand).await };
@@ -77,23 +80,39 @@ impl Service {
             let (count, taken_before) = (acquired.messages.len(), delivery.messages.len());
             delivery
                 .messages
-                .extend(acquired.messages.into_iter().map(|it| to_wire(partition, it)));
+                .extend(acquired.messages.into_iter().map(|it| to_wire(partition, it, level)));
             let bytes = held_bytes(&delivery.messages[taken_before..]);
-            self.count_messages(queue, partition, &delivery.messages[taken_before..]);
+            pending.extend(acquired.pending.map(|locks| (partition, locks)));
             // While the setting changes, partitions may differ.
             let shortest_ms = if taken_before == 0 { u64::MAX } else { delivery.lock_ms };
             delivery.lock_ms = lock_ms(acquired.lock).min(shortest_ms);
-            delivery.must_drain = acquired.must_drain;
+            delivery.must_drain = match acquired.sequel {
+                Sequel::More => false,
+                // This keeps the node that received the request from asking further nodes.
+                Sequel::Respond => !worker.has_stream(),
+                Sequel::Drain => true,
+            };
             demand = Demand {
                 count_max: demand.count_max.saturating_sub(count),
                 bytes_max: demand.bytes_max.saturating_sub(bytes),
-                is_idle: demand.is_idle && count == 0,
+                availability: if count == 0 { demand.availability } else { Availability::SERVED },
             };
-            if delivery.must_drain || demand.count_max == 0 || demand.bytes_max == 0 {
+            if acquired.sequel != Sequel::More || demand.count_max == 0 || demand.bytes_max == 0 {
                 break;
             }
         }
+        if !pending.is_empty() {
+            wait_for_locks(&mut delivery.messages, pending).await?;
+        }
+        for messages in delivery.messages.chunk_by(|a, b| partition_of(a) == partition_of(b)) {
+            self.count_messages(queue, partition_of(&messages[0]), messages);
+        }
         Ok(delivery)
+    }
+
+    /// Makes sure that a shutdown leaves no message locked that no worker has received.
+    pub(crate) async fn flush_locks_before_stopping(&self) {
+        self.queues.prepare_to_stop().await;
     }
 
     fn count_messages(&self, queue: &QueueView, partition: u32, messages: &[v1::QueueMessage]) {
@@ -146,13 +165,34 @@ impl Service {
     }
 }
 
-fn to_wire(partition: u32, message: Message) -> v1::QueueMessage {
+/// Waits until each partition has stored its locks, and removes the messages of those that cannot.
+/// Fails if that leaves none.
+async fn wait_for_locks(
+    messages: &mut Vec<v1::QueueMessage>,
+    pending: Vec<(u32, PendingLocks)>,
+) -> Result<(), BrokerError> {
+    let commits: Vec<_> = pending.iter().map(|(_, locks)| locks.committed()).collect();
+    let outcomes = futures::future::join_all(commits).await;
+    for ((partition, locks), outcome) in pending.into_iter().zip(outcomes) {
+        match outcome {
+            Ok(()) => locks.keep(),
+            Err(error) => {
+                messages.retain(|message| partition_of(message) != partition);
+                if messages.is_empty() {
+                    return Err(error);
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn partition_of(message: &v1::QueueMessage) -> u32 {
+    message.receipt.unwrap_or_default().partition
+}
+
+fn to_wire(partition: u32, message: Message, feature_level: u32) -> v1::QueueMessage {
     let Message { receipt, delivery_count, record } = message;
-    let receipt = v1::QueueReceipt {
-        partition,
-        offset: wire_offset(receipt.offset),
-        delivery_id: receipt.delivery_id,
-        generation: receipt.generation,
-    };
+    let receipt = receipts::to_wire(partition, receipt, feature_level);
     v1::QueueMessage { receipt: Some(receipt), record: Some(record.into()), delivery_count }
 }

@@ -1,5 +1,6 @@
 //! Receiving without a stream: one request collects messages from the leaders on all nodes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -16,7 +17,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::cluster::{NodeId, QueueView};
 use crate::error::BrokerError;
-use crate::queues::{Demand, Worker};
+use crate::queues::{Availability, Demand, Worker};
 use crate::service::{CallError, Service};
 
 /// A waiting request looks up the leaders and its permissions again at this interval.
@@ -33,6 +34,7 @@ impl Service {
         let count_max = count_or(request.count_max, 1, RECEIPTS_MAX)? as u64;
         let give_up_at = self.clock.monotonic() + parse_wait(request.wait_ms_max)?;
         let worker = Worker::request(worker_name(principal, &request.worker)).name;
+        let _listed = self.queue_workers.add_request(queue.id, Arc::clone(&worker));
         let wanted_bytes = bytes_max(request.bytes_max);
         let stopping = self.watch_stopping();
         let mut seemed_ready = false;
@@ -132,7 +134,7 @@ impl Service {
         let demand = Demand {
             count_max: size(acquire.count_max),
             bytes_max: size(acquire.bytes_max),
-            is_idle: acquire.is_idle,
+            availability: if acquire.is_idle { Availability::IDLE } else { Availability::SERVED },
         };
         let first = self.queue_workers.next_turn(self.queue_topic(queue)?.partitions.len());
         self.acquire_here(queue, &Worker::request(&acquire.worker), demand, first).await

@@ -11,12 +11,13 @@ use highwater_proto::internal::{CallQueueResponse, SettleMessages};
 use highwater_proto::queue::RECEIPTS_MAX;
 use highwater_proto::v1::{self, SettleAction};
 
+use super::delivery::receipts;
 use super::routing::CONCURRENT_CALLS_MAX;
 use super::{check_max, invalid, parse_offset, worker_name};
 use crate::access::Principal;
 use crate::cluster::{QUEUE_DELAYS, QueueView};
 use crate::error::{BrokerError, QueueErrorKind};
-use crate::queues::{Action, Outcome, Receipt, Settlement, Worker};
+use crate::queues::{Action, Outcome, Settlement, Worker};
 use crate::service::{CallError, FaultPoint, Service};
 
 /// The length to which a reason is cut before it is copied for each partition.
@@ -87,10 +88,8 @@ fn parse_action(settlement: &v1::Settlement) -> Result<Action, BrokerError> {
 }
 
 fn parse_settlement(settlement: &v1::Settlement) -> Result<Settlement, BrokerError> {
-    let receipt = |&v1::QueueReceipt { offset, delivery_id, generation, .. }| {
-        Ok(Receipt { offset: parse_offset("receipts", offset)?, delivery_id, generation })
-    };
-    let receipts: Result<_, BrokerError> = settlement.receipts.iter().map(receipt).collect();
+    let receipts: Result<_, BrokerError> =
+        settlement.receipts.iter().map(receipts::parse).collect();
     Ok(Settlement { action: parse_action(settlement)?, receipts: receipts? })
 }
 

@@ -22,7 +22,7 @@ use crate::access::Principal;
 use crate::budget::Reservation;
 use crate::cluster::{QueueView, SharedView};
 use crate::error::BrokerError;
-use crate::queues::{Demand, Disconnect, Worker};
+use crate::queues::{Availability, Demand, Disconnect, Worker};
 use crate::service::Service;
 use crate::service::quota_buckets::Limit;
 use crate::service::throttle::PrepaidQuota;
@@ -96,8 +96,8 @@ pub(crate) struct WorkSession {
     pending_receipts: usize,
     events: VecDeque<WorkEvent>,
     last_event_at: Duration,
-    /// What the end of the session does to the locks; `None` leaves them to expire.
-    disconnect: Option<Disconnect>,
+    /// What the end of the session does to the locks.
+    disconnect: Disconnect,
 }
 
 impl Service {
@@ -129,7 +129,7 @@ impl Service {
             pending_receipts: 0,
             events: VecDeque::new(),
             last_event_at: self.clock.monotonic(),
-            disconnect: Some(Disconnect::Broken),
+            disconnect: Disconnect::Broken,
             service: self,
             principal,
             queue,
@@ -193,13 +193,15 @@ impl WorkSession {
 
     /// Makes the end of the session release the worker's messages without counting a failure.
     pub(crate) fn release_on_end(&mut self) {
-        self.disconnect = Some(Disconnect::Clean);
+        self.disconnect = Disconnect::Clean;
     }
 
     /// Lets the locks outlast the session, because a worker that is paused or cut off may still be
     /// handling its messages.
     pub(crate) fn keep_locks_on_end(&mut self) {
-        self.disconnect.take_if(|how| *how == Disconnect::Broken);
+        if self.disconnect == Disconnect::Broken {
+            self.disconnect = Disconnect::Silent;
+        }
     }
 
     /// Completes the pending requests.
@@ -296,7 +298,8 @@ impl WorkSession {
         let (memory, bytes_max) =
             service.reserve_delivery(&queue.topic, prepaid.cap(pull.bytes_max));
         let is_idle = !pull.is_busy_elsewhere && self.holdings.is_empty(service.clock.monotonic());
-        let demand = Demand { count_max: pull.count_max, bytes_max, is_idle };
+        let availability = Availability { is_idle, ..Availability::IDLE };
+        let demand = Demand { count_max: pull.count_max, bytes_max, availability };
         let worker = self.worker.clone();
         let delivery = service.acquire_here(&queue, &worker, demand, self.next_partition).await?;
         service.reconcile_quota(prepaid, || payload_bytes(&delivery.messages) as u64);
@@ -370,9 +373,7 @@ impl WorkSession {
 
 impl Drop for WorkSession {
     fn drop(&mut self) {
-        if let Some(how) = self.disconnect {
-            self.service.queues.disconnect(self.queue.id, &self.worker, how);
-        }
+        self.service.queues.disconnect(self.queue.id, &self.worker, self.disconnect);
         self.service.queue_workers.remove(self.queue.id, self.stream_id);
     }
 }

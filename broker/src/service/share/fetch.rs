@@ -14,12 +14,13 @@ use tokio::sync::watch;
 use super::acknowledge::{ShareRequest, ShareTopics};
 use super::queues::find_queue;
 use super::sessions::{FINAL_EPOCH, INITIAL_EPOCH, SessionHandle};
+use super::turns::Turns;
 use super::{ShareConnection, SharePartition, SharePartitionError, ShareSessionError};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, QueueId, QueueView};
 use crate::error::BrokerError;
-use crate::queues::{AcquiredRange, Demand, QueuePartition};
+use crate::queues::{AcquiredRange, Availability, Demand, QueuePartition, Sequel};
 use crate::service::poll::QUOTA_WAIT_MAX;
 use crate::service::quota_buckets::Limit;
 use crate::service::{FaultPoint, QueuePosition, Service, Throttle};
@@ -72,6 +73,7 @@ struct Source {
     partition: SharePartition,
     queue: Arc<QueueView>,
     handle: QueuePartition,
+    turns: Turns,
 }
 
 /// For each queue, the partitions that have messages to deliver.
@@ -214,13 +216,14 @@ impl Service {
                 (Entry::Vacant(new), Err(error)) => new.insert(Err(error.clone())),
                 (Entry::Vacant(new), Ok(topic)) => {
                     let queue = self.ensure_share_queue(fetch.group, topic).await;
-                    new.insert(queue.map_err(SharePartitionError::from))
+                    let turns = Turns::new(&self.node.shared_view(), topic, self.node.id());
+                    new.insert(queue.map(|it| (it, turns)).map_err(SharePartitionError::from))
                 }
             };
-            let opened = queue.clone().and_then(|queue| {
+            let opened = queue.clone().and_then(|(queue, turns)| {
                 self.check_fault(FaultPoint::Read, &queue.topic)?;
                 let handle = self.queues.partition(&queue, partition.number())?;
-                Ok(Source { partition, queue, handle })
+                Ok(Source { partition, queue, handle, turns })
             });
             match opened {
                 Ok(source) => sources.push(source),
@@ -332,7 +335,11 @@ impl Service {
         let demand = Demand {
             count_max: fetch.bounds.records_max - fetch.records,
             bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
-            is_idle: fetch.records == 0,
+            availability: Availability {
+                is_idle: fetch.records == 0,
+                is_response_empty: fetch.records == 0,
+                accepts_last_delivery: source.turns.is_own(self.clock.wall_ms()),
+            },
         };
         let worker = &fetch.session.holder.worker;
         let acquired =
@@ -348,7 +355,7 @@ impl Service {
             self.count_delivered(&source.queue, partition, (records, repeated), bytes);
             fetch.add(source.partition, batches, ranges);
         }
-        Ok(acquired.must_drain)
+        Ok(acquired.sequel != Sequel::More)
     }
 
     /// Adds the results of acknowledgements, the leaders to turn to, and the lock duration.

@@ -11,6 +11,7 @@ mod offsets;
 mod permissions;
 mod queues;
 mod sessions;
+mod turns;
 
 use std::sync::Arc;
 

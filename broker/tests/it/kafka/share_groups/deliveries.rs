@@ -40,6 +40,28 @@ async fn only_released_records_return_and_at_most_five_times() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn released_batch_is_split_before_its_last_deliveries() {
+    let fixture = Fixture::start().await;
+    fixture.configure("errors.deadletterqueue.topic.name", "missing").await;
+    fixture.publish(0, &["bad", "good"]).await;
+    let mut member = fixture.join("a").await;
+    for count in 1..=3 {
+        assert_eq!(member.take(1).await, [(0, count), (1, count)]);
+        assert_eq!(member.acknowledge(&[(0, 1, RELEASE)]).await, OK);
+    }
+    for (offset, count, action) in [(0, 4, RELEASE), (1, 4, ACCEPT), (0, 5, RELEASE)] {
+        assert_eq!(member.take(1).await, [(offset, count)]);
+        assert_eq!(member.acknowledge(&[(offset, offset, action)]).await, OK);
+    }
+    let queues = crate::queues::client::Queue::new(&fixture.broker.clients());
+    until("the record without a dead-letter topic being stuck", || async {
+        let counts = queues.list().await.unwrap()[0].counts.unwrap();
+        (counts.acknowledged, counts.stuck) == (1, 1)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn member_can_acknowledge_only_its_own_records() {
     let fixture = Fixture::start().await;
     fixture.publish(0, &["first"]).await;

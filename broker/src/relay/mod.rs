@@ -13,11 +13,22 @@ pub(crate) use sender::RelaySender;
 #[cfg(test)]
 pub(crate) use sender::expected_sequence;
 
-use crate::cluster::Node;
+use crate::cluster::{Node, QueueId};
 use crate::error::BrokerError;
-use crate::replica::RELAY_PRODUCER_IDS;
+use crate::replica::{QUEUE_RELAYS_LEVEL, RELAY_PRODUCER_IDS, RelayOwner};
 
 /// Allocates a producer ID that targets never evict. The source must store it before it uses it.
 pub(crate) async fn allocate_producer_id(node: &Node) -> Result<i64, BrokerError> {
     Ok(RELAY_PRODUCER_IDS.start + node.allocate_producer_id().await?)
+}
+
+/// Allocates a producer ID that targets keep until `queue` or its topic is deleted.
+pub(crate) async fn allocate_queue_producer_id(
+    node: &Node,
+    queue: QueueId,
+) -> Result<i64, BrokerError> {
+    if node.feature_level() < QUEUE_RELAYS_LEVEL {
+        return allocate_producer_id(node).await;
+    }
+    Ok(RelayOwner::of_queue(queue).producer_id(node.allocate_producer_id().await?))
 }

@@ -1,5 +1,6 @@
 //! Appends a relay's batch to its target, on this node or on the target's leader.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,12 +10,12 @@ use highwater_proto::internal::{AppendRelayedRequest, AppendRelayedResponse};
 use highwater_proto::v1::Acks;
 
 use super::Outcome;
-use crate::cluster::peer::PeerCalls;
+use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::cluster::topic_config::TimestampPolicy;
 use crate::cluster::{GroupId, Node};
 use crate::error::BrokerError;
 use crate::metrics::Metrics;
-use crate::replica::{Conditions, MaySync};
+use crate::replica::{Conditions, MaySync, PartitionHandle, RelayOwner};
 
 /// How long to wait for a leader, which may have stalled and been replaced.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +43,10 @@ impl RelaySender {
             },
             Ok(Err(error)) => {
                 tracing::debug!(group = target, %error, "cannot relay a batch; will retry");
-                Outcome::Unavailable
+                match error {
+                    BrokerError::Overloaded { .. } => Outcome::Overloaded,
+                    _ => Outcome::Unavailable,
+                }
             }
             Err(_elapsed) => Outcome::Unavailable,
         }
@@ -61,7 +65,12 @@ impl RelaySender {
         let view = self.node.shared_view();
         let leader = view.nodes.get(&leader).ok_or(BrokerError::NotLeader { leader: None })?;
         let forwarded = self.calls.append_relayed(&leader.internal_address, request).await;
-        forwarded.map_err(|error| BrokerError::NotReady { why: error.to_string() })
+        forwarded.map_err(|error| match error {
+            PeerError::Refused { reason, message, .. } if reason == "OVERLOADED" => {
+                BrokerError::Overloaded { what: "the relay's target", limit: message }
+            }
+            error => BrokerError::NotReady { why: error.to_string() },
+        })
     }
 
     /// Appends a batch to a partition that this node leads.
@@ -78,6 +87,11 @@ impl RelaySender {
         let (topic, handle) = self.node.route(&topic.name, &topic.id, partition)?;
         let header = *BatchView::parse(batch.clone())?.header();
         let (bytes, leader_epoch) = (batch.len() as u64, handle.leader_epoch());
+        if header.base_sequence == 0
+            && let Some(owner) = RelayOwner::of_producer(header.producer_id, header.producer_epoch)
+        {
+            self.admit_queue_relay(&handle, owner).await?;
+        }
         let conditions = Conditions {
             leader_epoch: Some(leader_epoch),
             stamps_append_time: TimestampPolicy::read(&topic.config)
@@ -102,6 +116,33 @@ impl RelaySender {
             true => Ok(AppendRelayedResponse { expected_sequence: Some(expected) }),
             false => Err(BrokerError::NotLeader { leader: None }),
         }
+    }
+
+    /// Prepares a partition for the first batch of a queue's relay, by retiring the relays of
+    /// deleted queues. Fails for one of those, whose repeated batch would otherwise seem new.
+    async fn admit_queue_relay(
+        &self,
+        target: &PartitionHandle,
+        owner: RelayOwner,
+    ) -> Result<(), BrokerError> {
+        let mut retired = target.relay_owners().await?;
+        // Their queues were created before this point, so a missing one has been deleted.
+        self.node.confirm_metadata().await?;
+        let live = self.live_owners();
+        retired.retain(|owner| !live.contains(owner));
+        if !retired.is_empty() {
+            target.retire_relays(retired).await?;
+        }
+        match self.live_owners().contains(&owner) {
+            true => Ok(()),
+            false => Err(BrokerError::NotReady { why: "the relay's queue was deleted".to_owned() }),
+        }
+    }
+
+    fn live_owners(&self) -> BTreeSet<RelayOwner> {
+        let view = self.node.shared_view();
+        let live = view.queues.values().filter(|queue| view.topic_of(queue).is_some());
+        live.map(|queue| RelayOwner::of_queue(queue.id)).collect()
     }
 }
 

@@ -196,6 +196,9 @@ fn entry_from_wire(wire: RaftEntry) -> Result<Entry, InvalidMessage> {
     } else if parsed.meta.kind == EntryKind::Fence as u8 {
         decode_claim(entry.index, &entry.data)
             .map_err(|error| InvalidMessage(error.to_string()))?;
+    } else if parsed.meta.kind == EntryKind::RetireRelays as u8 {
+        super::queue_relays::decode_retired(entry.index, &entry.data)
+            .map_err(|error| InvalidMessage(error.to_string()))?;
     } else if parsed.meta.kind == EntryKind::Queues as u8 {
         super::queues::decode_entry(entry.index, &entry.data)
             .map_err(|error| InvalidMessage(error.to_string()))?;

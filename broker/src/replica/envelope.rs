@@ -14,6 +14,7 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::fences::CONDITIONS_LEVEL;
 use super::marker::TRANSACTIONS_LEVEL;
+use super::queue_relays::QUEUE_RELAYS_LEVEL;
 use super::queues::QUEUES_ENTRY_LEVEL;
 
 const VERSION: u8 = 1;
@@ -39,6 +40,8 @@ pub(crate) enum EntryKind {
     Queues = 7,
     /// Commits or aborts a transaction, and occupies one offset.
     Marker = 8,
+    /// Forgets the relays of deleted queues.
+    RetireRelays = 9,
 }
 
 impl EntryKind {
@@ -52,6 +55,7 @@ impl EntryKind {
             6 => Self::Fence,
             7 => Self::Queues,
             8 => Self::Marker,
+            9 => Self::RetireRelays,
             _ => return None,
         })
     }
@@ -68,6 +72,7 @@ impl EntryKind {
             Self::Fence => CONDITIONS_LEVEL,
             Self::Queues => QUEUES_ENTRY_LEVEL,
             Self::Marker => TRANSACTIONS_LEVEL,
+            Self::RetireRelays => QUEUE_RELAYS_LEVEL,
         }
     }
 }

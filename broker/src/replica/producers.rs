@@ -9,6 +9,7 @@ use std::ops::Range;
 use highwater_proto::batch::{BatchHeader, sequence_add};
 use highwater_proto::internal::{ProducedBatch, ProducerImage};
 
+use super::queue_relays::{QUEUE_RELAYS_LEVEL, QUEUE_RELAYS_MAX, RelayOwner};
 use crate::error::BrokerError;
 
 /// Batches remembered per producer, which is also how many it may have in flight.
@@ -21,8 +22,11 @@ pub(crate) const RELAY_PRODUCER_IDS: Range<i64> = (1 << 61)..(1 << 62);
 /// The epoch of every relay. No client can fence it, and one that has made up a large producer ID
 /// remains an ordinary producer.
 pub(crate) const RELAY_EPOCH: i16 = i16::MAX;
-/// Maximum relays per partition, which leaves room for other producers.
+/// Maximum relays without an owner per partition, which leaves room for other producers.
 const RELAYS_MAX: usize = PRODUCERS_MAX / 2;
+/// Further places from [`QUEUE_RELAYS_LEVEL`] on, for schedules and for the relays that were waiting
+/// at the limit. Queues no longer use up these places then.
+const RELAYS_RESERVED: usize = 2_000;
 
 /// Whether a producer is one of the broker's relays.
 #[inline]
@@ -37,6 +41,9 @@ pub(crate) fn is_relay(producer_id: i64, epoch: i16) -> bool {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Producers {
     by_id: BTreeMap<i64, Producer>,
+    /// The relays that have a [`RelayOwner`], each with only its last batch: a relay repeats no
+    /// other. They do not count towards [`PRODUCERS_MAX`].
+    queue_relays: BTreeMap<i64, Producer>,
     /// Producer states that include proposed batches not yet in the log. Empty between calls to
     /// `Core::propose`.
     staged: BTreeMap<i64, Producer>,
@@ -75,15 +82,9 @@ impl Producers {
             return Ok(None);
         }
         let producer_id = header.producer_id;
-        let known = self.staged.get(&producer_id).or_else(|| self.by_id.get(&producer_id));
+        let known = self.staged.get(&producer_id).or_else(|| self.recorded(header));
         let Some(known) = known else {
             return match header.base_sequence {
-                0 if is_relay(producer_id, header.producer_epoch)
-                    && self.relays() >= RELAYS_MAX =>
-                {
-                    let limit = RELAYS_MAX.to_string();
-                    Err(BrokerError::Overloaded { what: "relays of the partition", limit })
-                }
                 0 => Ok(None),
                 _ => Err(BrokerError::UnknownProducer { producer_id }),
             };
@@ -120,6 +121,32 @@ impl Producers {
         Ok(None)
     }
 
+    fn recorded(&self, header: &BatchHeader) -> Option<&Producer> {
+        let table = if has_owner(header) { &self.queue_relays } else { &self.by_id };
+        table.get(&header.producer_id)
+    }
+
+    /// Fails if the batch would add a relay to a full table.
+    #[inline]
+    pub(crate) fn check_room(
+        &self,
+        header: &BatchHeader,
+        feature_level: u32,
+    ) -> Result<(), BrokerError> {
+        if !is_relay(header.producer_id, header.producer_epoch) || self.recorded(header).is_some() {
+            return Ok(());
+        }
+        let (relays, limit) = match has_owner(header) {
+            true => (self.queue_relays.len(), QUEUE_RELAYS_MAX),
+            false if feature_level < QUEUE_RELAYS_LEVEL => (self.relays(), RELAYS_MAX),
+            false => (self.relays(), RELAYS_MAX + RELAYS_RESERVED),
+        };
+        if relays + self.staged.range(RELAY_PRODUCER_IDS).count() < limit {
+            return Ok(());
+        }
+        Err(BrokerError::Overloaded { what: "relays of the partition", limit: limit.to_string() })
+    }
+
     /// Whether a remembered batch before `offset` contains the first sequence number of this one.
     pub(crate) fn has_used_sequence_before(&self, header: &BatchHeader, offset: u64) -> bool {
         let id = header.producer_id;
@@ -134,7 +161,7 @@ impl Producers {
     pub(crate) fn stage(&mut self, header: &BatchHeader, produced: RememberedBatch) {
         if has_sequence(header) {
             let id = header.producer_id;
-            let known = self.staged.remove(&id).or_else(|| self.by_id.get(&id).cloned());
+            let known = self.staged.remove(&id).or_else(|| self.recorded(header).cloned());
             let mut producer = known.unwrap_or_else(|| Producer::new(header.producer_epoch));
             producer.push(header.producer_epoch, produced);
             self.staged.insert(id, producer);
@@ -158,6 +185,11 @@ impl Producers {
             return;
         }
         let id = header.producer_id;
+        if has_owner(header) {
+            self.queue_relays
+                .insert(id, Producer { epoch: RELAY_EPOCH, batches: [produced].into() });
+            return;
+        }
         let producer = self.by_id.entry(id).or_insert_with(|| Producer::new(header.producer_epoch));
         if let Some(last) = producer.batches.back() {
             self.by_last_index.remove(&last.index);
@@ -185,13 +217,29 @@ impl Producers {
         self.by_id.range(RELAY_PRODUCER_IDS).filter(|(id, it)| is_relay(**id, it.epoch)).count()
     }
 
+    pub(crate) fn relay_owners(&self) -> Vec<RelayOwner> {
+        let first_from = |id: i64| {
+            let (id, relay) = self.queue_relays.range(id..).next()?;
+            RelayOwner::of_producer(*id, relay.epoch)
+        };
+        std::iter::successors(first_from(0), |owner| first_from(owner.producer_ids().end)).collect()
+    }
+
+    /// Applies a `RetireRelays` entry that is in the log.
+    pub(crate) fn retire_relays(&mut self, owners: &[RelayOwner]) {
+        for owner in owners {
+            self.queue_relays.extract_if(owner.producer_ids(), |_, _| true).for_each(drop);
+        }
+    }
+
     pub(crate) fn ids(&self) -> impl Iterator<Item = i64> {
-        self.by_id.keys().copied()
+        self.by_id.keys().chain(self.queue_relays.keys()).copied()
     }
 
     /// Returns a producer's epoch and last batch.
     pub(crate) fn last_batch(&self, producer_id: i64) -> Option<(i16, RememberedBatch)> {
-        let producer = self.by_id.get(&producer_id)?;
+        let producer =
+            self.by_id.get(&producer_id).or_else(|| self.queue_relays.get(&producer_id))?;
         Some((producer.epoch, *producer.batches.back()?))
     }
 
@@ -205,10 +253,11 @@ impl Producers {
         self.evicted_id_max
     }
 
-    /// Exports the producer states for a checkpoint or snapshot, ordered by producer ID.
+    /// Exports the producer states for a checkpoint or snapshot.
     pub(crate) fn to_proto(&self) -> Vec<ProducerImage> {
         self.by_id
             .iter()
+            .chain(&self.queue_relays)
             .map(|(id, producer)| ProducerImage {
                 producer_id: *id,
                 epoch: i32::from(producer.epoch),
@@ -224,8 +273,12 @@ impl Producers {
             let batches: VecDeque<_> =
                 saved.batches.iter().map(RememberedBatch::from_proto).collect();
             let Some(last) = batches.back() else { continue };
-            producers.by_last_index.insert(last.index, saved.producer_id);
             let epoch = i16::try_from(saved.epoch).unwrap_or(i16::MAX);
+            if RelayOwner::of_producer(saved.producer_id, epoch).is_some() {
+                producers.queue_relays.insert(saved.producer_id, Producer { epoch, batches });
+                continue;
+            }
+            producers.by_last_index.insert(last.index, saved.producer_id);
             producers.by_id.insert(saved.producer_id, Producer { epoch, batches });
         }
         // Older releases did not record evictions, but only a full table can have had any.
@@ -240,6 +293,11 @@ impl Producers {
 /// have a producer ID, but no sequence number.
 fn has_sequence(header: &BatchHeader) -> bool {
     header.is_idempotent() && header.base_sequence >= 0
+}
+
+#[inline]
+fn has_owner(header: &BatchHeader) -> bool {
+    RelayOwner::of_producer(header.producer_id, header.producer_epoch).is_some()
 }
 
 impl Producer {
@@ -419,5 +477,41 @@ mod tests {
         let upgraded = Producers::from_proto(&states, None);
         assert!(upgraded.may_have_evicted(0) && !upgraded.may_have_evicted(new));
         assert!(!Producers::from_proto(&states[1..], None).may_have_evicted(0));
+    }
+
+    #[test]
+    fn retiring_a_queues_relays_makes_room_and_keeps_all_others() {
+        let (mut producers, template) = (Producers::default(), header(0, RELAY_EPOCH, 0, 1));
+        let [kept, deleted, new] = [7, 8, u64::MAX].map(RelayOwner::of_queue);
+        let batch = |owner: RelayOwner, serial: u64| BatchHeader {
+            producer_id: owner.producer_id(serial.cast_signed()),
+            ..template
+        };
+        for serial in 0..QUEUE_RELAYS_MAX as u64 {
+            let owner = if serial == 0 { kept } else { deleted };
+            record(&mut producers, &batch(owner, serial), (serial, 1, serial, 0));
+        }
+        assert!(Producers::from_proto(&producers.to_proto(), None) == producers);
+        assert_eq!(producers.relay_owners(), [kept, deleted]);
+        let newcomer = batch(new, 1 << 52);
+        assert!(producers.check_room(&newcomer, QUEUE_RELAYS_LEVEL).is_err());
+        assert!(producers.check_room(&batch(kept, 0), QUEUE_RELAYS_LEVEL).is_ok());
+        producers.retire_relays(&[deleted]);
+        assert!(producers.check_room(&newcomer, QUEUE_RELAYS_LEVEL).is_ok());
+        assert_eq!(producers.relay_owners(), [kept]);
+        assert!(producers.check(&batch(kept, 0)).unwrap().is_some());
+    }
+
+    #[test]
+    fn table_that_an_older_release_filled_with_relays_has_room_after_the_upgrade() {
+        let (mut producers, template) = (Producers::default(), header(0, RELAY_EPOCH, 0, 1));
+        let mut batches =
+            RELAY_PRODUCER_IDS.map(|producer_id| BatchHeader { producer_id, ..template });
+        for (batch, index) in batches.by_ref().take(RELAYS_MAX).zip(1..) {
+            record(&mut producers, &batch, (index, 1, index, 0));
+        }
+        let waiting = batches.next().unwrap();
+        assert!(producers.check_room(&waiting, QUEUE_RELAYS_LEVEL - 1).is_err());
+        assert!(producers.check_room(&waiting, QUEUE_RELAYS_LEVEL).is_ok());
     }
 }

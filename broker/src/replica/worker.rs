@@ -207,6 +207,11 @@ impl Worker {
                     let _ = response.send(replica.core.queue_states().clone());
                 }
             }
+            Input::RelayOwners { group, response } => {
+                if let Some(replica) = self.replicas.get(&group) {
+                    let _ = response.send(replica.core.relay_owners());
+                }
+            }
             Input::Synced(synced) => {
                 for GroupSyncPoint { group, number, point } in synced {
                     self.with_core(group, |core, effects| core.persisted(number, &point, effects));

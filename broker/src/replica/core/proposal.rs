@@ -9,6 +9,7 @@ use super::Expectations;
 use crate::replica::envelope::EntryKind;
 use crate::replica::fences::CONDITIONS_LEVEL;
 use crate::replica::marker::{Marker, TRANSACTIONS_LEVEL, Verification};
+use crate::replica::queue_relays::RelayOwner;
 
 /// A request to append an entry. The response carries the same `token`.
 #[derive(Debug)]
@@ -82,6 +83,8 @@ pub(crate) enum ProposalBody {
     },
     /// An encoded `QueuesEntry`. The response is sent once it is committed.
     Queues { entry: Bytes, leader_epoch: u64 },
+    /// Forgets these owners' relays. The response is sent once that is committed.
+    RetireRelays(Vec<RelayOwner>),
     /// A state machine command. The response is the result of `apply`.
     Command(Bytes),
     /// Advances the log start offset. The response is the new offset, once applied.
@@ -97,6 +100,7 @@ impl ProposalBody {
             Self::ClaimFence(_) => EntryKind::Fence,
             Self::Marker { .. } => EntryKind::Marker,
             Self::Queues { .. } => EntryKind::Queues,
+            Self::RetireRelays(_) => EntryKind::RetireRelays,
             Self::Command(_) => EntryKind::Command,
             Self::AdvanceLogStart(_) => EntryKind::AdvanceLogStart,
             Self::Members(_) => EntryKind::Members,

@@ -23,6 +23,7 @@ use crate::replica::keyed_batches::is_keyed;
 use crate::replica::marker::Marker;
 use crate::replica::marker_entry::MARKER_ENTRY_BYTES_MAX;
 use crate::replica::producers::RememberedBatch;
+use crate::replica::queue_relays::encode_retired;
 use crate::replica::transactions::{EntryPosition, MarkerAction};
 use crate::time::JUMP_MS_MIN;
 
@@ -185,6 +186,10 @@ impl Core {
                 }
                 (EntryKind::Queues, entry, Acks::QuorumFsync)
             }
+            ProposalBody::RetireRelays(owners) => {
+                self.check_is_partition()?;
+                (EntryKind::RetireRelays, encode_retired(&owners), Acks::QuorumFsync)
+            }
             ProposalBody::Command(command) if command.len() > COMMAND_BYTES_MAX => {
                 return Err(BrokerError::TooLarge {
                     what: "metadata command",
@@ -221,7 +226,7 @@ impl Core {
                 duplicate: false,
                 append_time_ms: draft.append_time_ms,
             },
-            awaits_apply: kind != EntryKind::Queues,
+            awaits_apply: !matches!(kind, EntryKind::Queues | EntryKind::RetireRelays),
         });
         Ok(())
     }
@@ -352,7 +357,7 @@ impl Core {
             })) => {
                 return Ok(Some(EntryPosition { offset, index, term, append_time_ms }));
             }
-            Ok(None) => None,
+            Ok(None) => self.derived.producers.check_room(header, self.feature_level).err(),
             Err(error @ BrokerError::ProducerFenced { .. }) => return Err(error),
             Err(error) => Some(error),
         };

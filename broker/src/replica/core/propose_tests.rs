@@ -1,5 +1,6 @@
 //! Tests of the limits on proposals: uncommitted bytes with `Acks::Leader`, and feature levels.
 
+use highwater_proto::batch::{BatchHeader, restamp_producer};
 use highwater_proto::internal::QueuesEntry;
 use highwater_proto::v1::Acks;
 use prost::Message as _;
@@ -7,6 +8,7 @@ use prost::Message as _;
 use super::test_group::Group;
 use super::{CoreResponse, EARLY_ACK_BYTES_MAX, ProposalBody};
 use crate::replica::queues::QUEUES_ENTRY_LEVEL;
+use crate::replica::{QUEUE_RELAYS_LEVEL, RELAY_EPOCH, RelayOwner};
 
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -72,4 +74,25 @@ fn changes_to_queues_need_their_feature_level_and_their_leader_epoch() {
         assert_eq!(group.responses[&token].as_ref().map(drop).map_err(|it| it.reason()), expected);
     }
     assert_eq!(group.core(1).queue_states().metadata_index, 1);
+}
+
+#[test]
+fn every_replica_retires_relays_once_the_cluster_supports_it() {
+    let mut group = Group::new();
+    let [kept, deleted] = [1, 2].map(RelayOwner::of_queue);
+    for owner in [kept, deleted] {
+        let mut body = super::test_group::batch_proposal(Acks::QuorumFsync, 1);
+        let ProposalBody::Batch { batch, header, .. } = &mut body else { unreachable!() };
+        *batch = restamp_producer(batch, owner.producer_id(5), RELAY_EPOCH, 0).unwrap();
+        *header = BatchHeader::read(batch).unwrap();
+        group.propose(1, body);
+    }
+    for (level, is_supported) in [(QUEUE_RELAYS_LEVEL - 1, false), (QUEUE_RELAYS_LEVEL, true)] {
+        assert_eq!(group.core(2).relay_owners(), [kept, deleted]);
+        group.call(1, |core, _| core.set_feature_level(level));
+        let token = group.propose(1, ProposalBody::RetireRelays(vec![deleted]));
+        assert_eq!(group.responses[&token].is_ok(), is_supported);
+    }
+    group.crash(3);
+    (1..=3).for_each(|replica| assert_eq!(group.core(replica).relay_owners(), [kept]));
 }

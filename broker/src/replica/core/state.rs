@@ -14,6 +14,7 @@ use crate::replica::keyed_batches::{ENCODED_KEY_BYTES, KEYS_MAX, KeyedBatches, i
 use crate::replica::marker::OpenTransaction;
 use crate::replica::marker_entry::MarkerEntry;
 use crate::replica::producers::{BATCHES_REMEMBERED, PRODUCERS_MAX, Producers, RememberedBatch};
+use crate::replica::queue_relays::{QUEUE_RELAYS_MAX, decode_retired};
 use crate::replica::queues::{self, QUEUES_BYTES_MAX, QueueStates};
 use crate::replica::transactions::{
     EntryPosition, MARKERS_MAX, OPEN_TRANSACTIONS_MAX, Transactions,
@@ -28,9 +29,10 @@ const fn message_bytes_max(wide: usize, narrow: usize) -> usize {
     3 + 10 * wide + 6 * narrow
 }
 
-/// The share of a full producer table.
-const PRODUCERS_BYTES_MAX: usize =
-    PRODUCERS_MAX * (message_bytes_max(1, 1) + BATCHES_REMEMBERED * message_bytes_max(4, 2));
+/// The share of the most producers and queues' relays.
+const PRODUCERS_BYTES_MAX: usize = PRODUCERS_MAX
+    * (message_bytes_max(1, 1) + BATCHES_REMEMBERED * message_bytes_max(4, 2))
+    + QUEUE_RELAYS_MAX * (message_bytes_max(1, 1) + message_bytes_max(4, 2));
 /// The share of a full marker table and the most open transactions.
 const TRANSACTIONS_BYTES_MAX: usize =
     MARKERS_MAX * message_bytes_max(7, 2) + OPEN_TRANSACTIONS_MAX * message_bytes_max(4, 0);
@@ -108,6 +110,10 @@ impl PartitionState {
                 let entry = MarkerEntry::decode(meta.index, payload)?;
                 let ended = self.transactions.record_marker(&entry, at).map_err(malformed)?;
                 Ok(ended.map(TransactionChange::Ended))
+            }
+            Some(EntryKind::RetireRelays) => {
+                self.producers.retire_relays(&decode_retired(meta.index, payload)?);
+                Ok(None)
             }
             Some(EntryKind::Fence) => {
                 self.fences.record(decode_claim(meta.index, payload)?, meta.index);

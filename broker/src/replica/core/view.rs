@@ -2,6 +2,7 @@
 
 use super::Core;
 use crate::replica::aborted_index::AbortedSpan;
+use crate::replica::queue_relays::RelayOwner;
 use crate::replica::queues::QueueStates;
 
 /// The state of a replica that is published to readers and request routing.
@@ -61,5 +62,9 @@ impl Core {
     /// Returns the state of the partition's queues after the last appended entry.
     pub(crate) fn queue_states(&self) -> &QueueStates {
         &self.derived.queues
+    }
+
+    pub(crate) fn relay_owners(&self) -> Vec<RelayOwner> {
+        self.derived.producers.relay_owners()
     }
 }

@@ -1,0 +1,82 @@
+//! The producer IDs of the relays that copy queues' dead letters. Each names its queue, so that a
+//! target can forget the relays of deleted queues with a `RetireRelays` entry (ADR 68).
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::core::ProposalBody;
+use super::envelope::MalformedEntry;
+use super::handle::PartitionHandle;
+use super::input::{Input, MaySync, Queue};
+use super::producers::{RELAY_EPOCH, RELAY_PRODUCER_IDS};
+use crate::error::BrokerError;
+
+/// The feature level that these IDs and the `RetireRelays` entry require.
+pub(crate) const QUEUE_RELAYS_LEVEL: u32 = 7;
+/// Maximum relays of queues per partition.
+pub(super) const QUEUE_RELAYS_MAX: usize = 50_000;
+
+/// An ID is the start of `IDS`, then the owner's bits, then a serial number's.
+const OWNER_BITS: u32 = 20;
+const SERIAL_BITS: u32 = 40;
+const IDS: Range<i64> =
+    RELAY_PRODUCER_IDS.start + (1 << (OWNER_BITS + SERIAL_BITS))..RELAY_PRODUCER_IDS.end;
+
+/// The low bits of a queue's ID. If two queues share them, their relays stay until both are deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RelayOwner(u64);
+
+impl RelayOwner {
+    pub(crate) fn of_queue(queue_id: u64) -> Self {
+        Self(queue_id % (1 << OWNER_BITS))
+    }
+
+    /// Returns the owner of a producer that is a queue's relay.
+    #[inline]
+    pub(crate) fn of_producer(producer_id: i64, epoch: i16) -> Option<Self> {
+        (epoch == RELAY_EPOCH && IDS.contains(&producer_id))
+            .then(|| Self::of_queue(producer_id.cast_unsigned() >> SERIAL_BITS))
+    }
+
+    /// Converts a newly allocated producer ID to that of one of this owner's relays.
+    pub(crate) fn producer_id(self, allocated: i64) -> i64 {
+        self.producer_ids().start + allocated % (1 << SERIAL_BITS)
+    }
+
+    pub(super) fn producer_ids(self) -> Range<i64> {
+        let start = IDS.start + (self.0 << SERIAL_BITS).cast_signed();
+        start..start + (1 << SERIAL_BITS)
+    }
+}
+
+/// Encodes the payload of a `RetireRelays` entry: 8 big-endian bytes for each owner.
+pub(super) fn encode_retired(owners: &[RelayOwner]) -> Bytes {
+    owners.iter().flat_map(|owner| owner.0.to_be_bytes()).collect()
+}
+
+pub(super) fn decode_retired(
+    index: u64,
+    payload: &[u8],
+) -> Result<Vec<RelayOwner>, MalformedEntry> {
+    let (owners, []) = payload.as_chunks() else {
+        return Err(MalformedEntry { index, why: "its list of relays is truncated".to_owned() });
+    };
+    Ok(owners.iter().map(|bytes| RelayOwner::of_queue(u64::from_be_bytes(*bytes))).collect())
+}
+
+impl PartitionHandle {
+    /// Returns the owners of the relays that the partition remembers.
+    pub(crate) async fn relay_owners(&self) -> Result<Vec<RelayOwner>, BrokerError> {
+        self.check_is_leader()?;
+        let (sender, response) = oneshot::channel();
+        self.inbox.push(Input::RelayOwners { group: self.shared.group, response: sender });
+        response.await.map_err(|_| BrokerError::NotLeader { leader: None })
+    }
+
+    /// Forgets these owners' relays, whose batches the caller must reject from now on.
+    pub(crate) async fn retire_relays(&self, owners: Vec<RelayOwner>) -> Result<(), BrokerError> {
+        self.submit_append(ProposalBody::RetireRelays(owners), MaySync::No)?.await.map(drop)
+    }
+}

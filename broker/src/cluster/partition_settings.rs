@@ -2,11 +2,12 @@
 
 use tokio::sync::mpsc;
 
+use super::QueueRetention;
 use super::node::Node;
 use super::topic_config::{self, TopicConfig};
 use super::view::TopicView;
 use crate::internal_topics::is_internal;
-use crate::replica::{CompactionTriggers, PartitionSettings, SettingsRequest};
+use crate::replica::{CompactionTriggers, ConfirmedSettings, PartitionSettings, SettingsRequest};
 
 /// Returns the settings of a topic's replicas.
 pub(super) fn partition_settings(topic: &TopicView) -> PartitionSettings {
@@ -48,10 +49,16 @@ impl Node {
         let work = async {
             while let Some(SettingsRequest { group, response }) = requests.recv().await {
                 if self.confirm_metadata().await.is_ok()
-                    && let Some((topic, ..)) = self.metadata().topics.locate(group)
+                    && let metadata = self.metadata()
+                    && let Some((topic, ..)) = metadata.topics.locate(group)
                 {
+                    let queues = metadata.queues.of_topic(&topic.id).iter();
+                    let holding =
+                        queues.filter(|it| it.settings.retention != QueueRetention::Topic);
+                    let holding_queues = holding.map(|queue| queue.id).collect();
+                    let settings = partition_settings(topic);
                     // The compactor may have stopped.
-                    let _ = response.send(partition_settings(topic));
+                    let _ = response.send(ConfirmedSettings { settings, holding_queues });
                 }
             }
         };

@@ -34,7 +34,15 @@ impl Default for CompactionTriggers {
 #[derive(Debug)]
 pub(crate) struct SettingsRequest {
     pub(crate) group: u64,
-    pub(crate) response: oneshot::Sender<PartitionSettings>,
+    pub(crate) response: oneshot::Sender<ConfirmedSettings>,
+}
+
+/// The response to a [`SettingsRequest`].
+#[derive(Debug)]
+pub(crate) struct ConfirmedSettings {
+    pub(crate) settings: PartitionSettings,
+    /// The IDs of the queues whose unfinished messages must not be compacted.
+    pub(crate) holding_queues: Vec<u64>,
 }
 
 /// The compactor's connection to the cluster's metadata.
@@ -52,20 +60,19 @@ impl SettingsSource {
         requests
     }
 
-    /// Blocks until it is known whether `settings` are current. They always are in an engine that
-    /// runs without a cluster.
-    pub(super) fn confirms(
+    /// Blocks until it is known whether `settings` are current, and returns the holding queues if
+    /// they are. They always are in an engine that runs without a cluster.
+    pub(super) fn confirm(
         &self,
         group: u64,
         settings: &PartitionSettings,
         stopping: &StopSignal,
-    ) -> bool {
-        let Some(requests) = self.0.get() else { return true };
+    ) -> Option<Vec<u64>> {
+        let Some(requests) = self.0.get() else { return Some(Vec::new()) };
         let (response, current) = oneshot::channel();
-        if requests.try_send(SettingsRequest { group, response }).is_err() {
-            return false;
-        }
-        receive(current, stopping).is_some_and(|current| current == *settings)
+        requests.try_send(SettingsRequest { group, response }).ok()?;
+        let current = receive(current, stopping)?;
+        (current.settings == *settings).then_some(current.holding_queues)
     }
 }
 

@@ -11,6 +11,8 @@
 //! A pass stops at the stable offset and drops all aborted batches, so the compacted part holds only
 //! committed records. The same thread saves the index of aborted transactions of every replica.
 //!
+//! A pass also stops before the first message that a queue holds (`queue_holds.rs`).
+//!
 //! If the disk has no room for a whole copy, the pass installs its result one segment at a time.
 //!
 //! A partition keeps its compacted part when compaction is turned off. Passes then only drop what
@@ -40,6 +42,7 @@ use super::key_map::KeyMap;
 use super::marker_entry::is_marker;
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
+use super::queue_holds::held_from;
 use super::reclaim::Sweeper;
 use super::visibility::Visibility;
 use crate::env::Clock;
@@ -165,7 +168,7 @@ impl Compactor<'_> {
         replica: &PartitionHandle,
         triggers: CompactionTriggers,
     ) -> Result<(), PassError> {
-        let (config, stopping) = (self.config, self.stopping);
+        let config = self.config;
         let settings = *replica.shared.settings.lock();
         let reader = &replica.shared.reader;
         let was_compacted = reader.compacted.end_offset() > 0;
@@ -182,14 +185,15 @@ impl Compactor<'_> {
         // Tombstones expire by age, so skip compaction while the clock is not trusted.
         let Some(now_ms) = config.cluster_clock.retention_ms() else { return Ok(()) };
         let view = *replica.shared.view.borrow();
-        let plan = CompactionPlan::if_due(reader, sealed, &settings, triggers, view, now_ms)?;
-        let Some(mut plan) = plan else { return Ok(()) };
+        let if_due =
+            |sealed| CompactionPlan::if_due(reader, sealed, &settings, triggers, view, now_ms);
+        // Finding the limit takes a round trip, so check without it first.
+        let limit = if_due(sealed)?.and_then(|_| self.confirmed_limit(replica, &settings));
+        let Some(limit) = limit else { return Ok(()) };
+        let plan = if_due(&sealed[..sealed.partition_point(|it| it.end_offset <= limit)])?;
+        let Some(mut plan) = plan.filter(|it| it.last_offset() <= limit) else { return Ok(()) };
         // `now_ms` lags after a step of the clock, which must not shorten a tombstone's life.
         plan.tombstones_from_ms = config.cluster_clock.wall_ms();
-        let group = replica.shared.group;
-        if settings.compact && !config.settings_source.confirms(group, &settings, stopping) {
-            return Ok(());
-        }
         let outcome = match config.disk.is_nearly_full() {
             true => config.disk.reserve.lend(|| self.run_pass(replica, &plan)),
             false => self.run_pass(replica, &plan),
@@ -198,6 +202,21 @@ impl Compactor<'_> {
             Err(PassError::Outdated) => Ok(()),
             outcome => outcome,
         }
+    }
+
+    /// Returns the offset at which a pass must stop, or `None` if that is unknown or `settings` are
+    /// outdated.
+    fn confirmed_limit(
+        &self,
+        replica: &PartitionHandle,
+        settings: &PartitionSettings,
+    ) -> Option<u64> {
+        if !settings.compact {
+            return Some(u64::MAX);
+        }
+        let source = &self.config.settings_source;
+        let queues = source.confirm(replica.shared.group, settings, self.stopping)?;
+        held_from(replica, &queues, self.stopping)
     }
 
     fn run_pass(
@@ -220,7 +239,7 @@ impl Compactor<'_> {
             let mut install = |prefix: StagedCompaction| {
                 let end = prefix.manifest().end;
                 replica.shared.superseding_end.fetch_max(plan.last_offset(), Ordering::AcqRel);
-                self.install(replica, plan.settings, prefix)?;
+                self.install(replica, plan, prefix)?;
                 self.wait_for_removal(reader, end, step_bytes.min(free_bytes - floor))
             };
             plan.execute_in_steps(
@@ -232,7 +251,7 @@ impl Compactor<'_> {
             )?
         };
         let cleaned_to = staged.manifest().cleaned_to;
-        self.install(replica, plan.settings, staged)?;
+        self.install(replica, plan, staged)?;
         tracing::debug!(group = replica.shared.group, cleaned_to, ?report, "compacted");
         config.metrics.compacted(report.bytes_read, report.bytes_written, report.records_dropped);
         Ok(())
@@ -241,11 +260,15 @@ impl Compactor<'_> {
     fn install(
         &self,
         replica: &PartitionHandle,
-        settings: &PartitionSettings,
+        plan: &CompactionPlan<'_>,
         staged: StagedCompaction,
     ) -> Result<(), PassError> {
-        if *replica.shared.settings.lock() != *settings {
-            // A pass can take minutes, and the new settings may keep records that the pass dropped.
+        // A pass can take minutes. New settings, a new queue or a seek may need what it dropped.
+        let is_held = replica.replica_view().has_queues
+            && self
+                .confirmed_limit(replica, plan.settings)
+                .is_none_or(|it| it < plan.last_offset());
+        if is_held || *replica.shared.settings.lock() != *plan.settings {
             return Err(PassError::Outdated);
         }
         let (done, installed) = oneshot::channel();

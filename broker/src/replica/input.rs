@@ -13,6 +13,7 @@ use super::core::{CoreResponse, DurableDiscard, ProposalBody};
 use super::marker::ProducerDescription;
 use super::members::GroupProgress;
 use super::options::PartitionSettings;
+use super::queue_holds::QueueFloors;
 use super::queue_relays::RelayOwner;
 use super::queues::QueueStates;
 use super::sync_pacer::SyncUrgency;
@@ -81,6 +82,8 @@ pub(crate) enum Input {
     Producers { group: u64, response: oneshot::Sender<Vec<ProducerDescription>> },
     /// Respond with the state of the partition's queues.
     Queues { group: u64, response: oneshot::Sender<QueueStates> },
+    /// Respond with each queue's first unfinished offset.
+    QueueFloors { group: u64, response: oneshot::Sender<QueueFloors> },
     /// Respond with the owners of the relays that the partition remembers.
     RelayOwners { group: u64, response: oneshot::Sender<Vec<RelayOwner>> },
     /// The syncer has made these sync points durable.

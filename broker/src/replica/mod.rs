@@ -63,6 +63,7 @@ mod producers;
 mod progress;
 mod published;
 mod queue_handle;
+mod queue_holds;
 mod queue_relays;
 mod queues;
 mod raft_log;
@@ -88,7 +89,7 @@ pub(crate) use self::core::{
     Conditions, Expectations, FirstSequence, ReplicaView, STATE_BYTES_MAX,
 };
 pub(crate) use aborted_index::AbortedTransaction;
-pub(crate) use compaction_policy::{CompactionTriggers, SettingsRequest};
+pub(crate) use compaction_policy::{CompactionTriggers, ConfirmedSettings, SettingsRequest};
 pub(crate) use deferral::{process_deferred_inputs, with_deferred_inputs};
 #[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use engine::{

@@ -23,6 +23,7 @@ use super::full_disk::DiskMonitor;
 use super::input::{GroupSyncPoint, Input, MaySync, Queue};
 use super::options::{PeerSender, SegmentTransfer};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
+use super::queue_holds::QueueFloors;
 use super::retention;
 use super::sync_pacer::SyncUrgency;
 use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
@@ -205,6 +206,11 @@ impl Worker {
             Input::Queues { group, response } => {
                 if let Some(replica) = self.replicas.get(&group) {
                     let _ = response.send(replica.core.queue_states().clone());
+                }
+            }
+            Input::QueueFloors { group, response } => {
+                if let Some(replica) = self.replicas.get(&group) {
+                    let _ = response.send(QueueFloors::of(&replica.core));
                 }
             }
             Input::RelayOwners { group, response } => {

@@ -77,7 +77,7 @@ async fn keys_stay_in_order_within_a_large_compressed_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn compacted_messages_count_as_acknowledged() {
+async fn compacted_messages_expire_under_the_topics_retention() {
     let topic =
         [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     let (_broker, clients, queue) = start(&topic, &[]).await;
@@ -91,7 +91,51 @@ async fn compacted_messages_count_as_acknowledged() {
     let messages = queue.take(3).await;
     assert_eq!(offsets(&messages), [1, 4, 5]);
     acknowledge(&queue, &messages).await;
-    queue.until_counts(|counts| (counts.acknowledged, counts.ready) == (6, 0)).await;
+    queue
+        .until_counts(|counts| (counts.acknowledged, counts.expired, counts.ready) == (3, 3, 0))
+        .await;
+}
+
+async fn configure(clients: &Clients, set: &[(&str, &str)]) {
+    let update =
+        v1::TopicServiceUpdateRequest { name: TOPIC.into(), set: map(set), ..Default::default() };
+    clients.topics().update(update).await.unwrap();
+}
+
+/// Publishes records with one key, each too large to share a segment of 1 MiB.
+async fn fill_segments(clients: &Clients, count: usize) {
+    let records = vec![v1::Record { key: Some("k".into()), ..record(&"x".repeat(600 << 10)) }];
+    let request = v1::ProduceRequest { topic: TOPIC.into(), records, ..Default::default() };
+    for _ in 0..count {
+        clients.producer().produce(request.clone()).await.unwrap();
+    }
+}
+
+async fn until_first_offset(clients: &Clients, offset: i64) {
+    until("the removal of older records", || async {
+        first_page(clients, TOPIC).await.records.first().is_some_and(|it| it.offset == offset)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_stops_before_the_stuck_locked_and_waiting_messages_of_a_holding_queue() {
+    let settings = [("retention", "hold"), ("on_failure", "keep")];
+    let (_broker, clients, queue) = start(&[("segment.bytes", "1048576")], &settings).await;
+    fill_segments(&clients, 7).await;
+    let messages = queue.take(4).await;
+    acknowledge(&queue, &messages[..2]).await;
+    assert!(queue.settle(SettleAction::Reject, &messages[2..3]).await.is_empty());
+    configure(&clients, &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]).await;
+    // Each pass keeps the last finished record, and all that follow.
+    until_first_offset(&clients, 1).await;
+    queue.skip(v1::QueueSelection { all_stuck: true, ..Default::default() }).await.unwrap();
+    until_first_offset(&clients, 2).await;
+    acknowledge(&queue, &messages[3..]).await;
+    until_first_offset(&clients, 3).await;
+    assert_eq!(offsets(&queue.take(3).await), [4, 5, 6]);
+    queue.delete().await.unwrap();
+    until_first_offset(&clients, 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,6 +38,8 @@ pub(super) struct Demands {
     /// `None` if the wall clock is not trusted.
     pub(super) now_ms: Option<i64>,
     pub(super) queues: QueueDemands,
+    /// The first offset that a queue with `retention=acknowledged` has not finished.
+    pub(super) unacknowledged_from: Option<u64>,
 }
 
 impl Demands {
@@ -47,7 +49,8 @@ impl Demands {
         let awaited = self.transactions.iter().map(|unstable| unstable.open).find(|open| {
             self.now_ms.is_none_or(|now_ms| now_ms.saturating_sub(open.started_at_ms) <= wait_ms)
         });
-        awaited.map_or(u64::MAX, |open| open.first_offset).min(self.high_watermark)
+        let needed = [awaited.map(|open| open.first_offset), self.unacknowledged_from];
+        needed.into_iter().flatten().fold(self.high_watermark, u64::min)
     }
 }
 
@@ -135,6 +138,7 @@ mod tests {
             transaction_wait_ms: 0,
             now_ms: None,
             queues,
+            unacknowledged_from: None,
         };
         deletable_to(&segments, bytes_max, is_too_old, &demands)
     }
@@ -149,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn acknowledged_segments_are_deleted_early_and_the_topics_retention_still_applies() {
+    fn acknowledged_segments_are_deleted_early_and_other_queues_do_not_delay_retention() {
         let passed = |to| QueueDemands { held_from: None, passed_to: Some(to) };
         assert_eq!(deleted(None, None, passed(4)), 4);
         assert_eq!(deleted(None, None, passed(10)), 9);

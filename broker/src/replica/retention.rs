@@ -5,11 +5,13 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use highwater_proto::internal::QueueRetentionMode;
 use highwater_storage::{CompactedSegment, SegmentInfo};
 
 use super::core::{Core, Effects};
 use super::deletion::{self, Demands, RetentionSegment};
 use super::options::PartitionSettings;
+use super::queues::QueueState;
 
 /// An append time that is further ahead than this was taken from a wrong clock.
 const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
@@ -87,12 +89,15 @@ pub(crate) fn check(
 }
 
 fn demands(core: &Core, transaction_wait_ms: u32, now: CheckTime) -> Demands {
+    let queues = core.queue_states().by_id.values();
+    let keeping = queues.filter(|queue| queue.retention == QueueRetentionMode::Acknowledged);
     Demands {
         high_watermark: core.view().high_watermark,
         transactions: core.unstable_transactions(),
         transaction_wait_ms,
         now_ms: now.wall_ms,
         queues: core.queue_states().demands(),
+        unacknowledged_from: keeping.map(QueueState::first_unfinished).min(),
     }
 }
 

@@ -42,6 +42,7 @@ impl PartitionHandle {
             now_ms: Some(now_ms),
             // A queue only postpones the deletion that the user must be warned about.
             queues: QueueDemands::default(),
+            unacknowledged_from: None,
         };
         // The active segment can be deleted too: once it is rolled, its empty successor alone
         // satisfies a tiny limit.

@@ -139,6 +139,18 @@ async fn compaction_stops_before_the_stuck_locked_and_waiting_messages_of_a_hold
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unacknowledged_messages_outlast_retention_and_compaction() {
+    let topic = [("segment.bytes", "1048576"), ("cleanup.policy", "compact,delete")];
+    let (_broker, clients, queue) = start(&topic, &[("retention", "acknowledged")]).await;
+    fill_segments(&clients, 4).await;
+    let first = queue.take(1).await;
+    configure(&clients, &[("retention.ms", "1"), ("retention.bytes", "1")]).await;
+    acknowledge(&queue, &first).await;
+    until_first_offset(&clients, 1).await;
+    assert_eq!(offsets(&queue.take(3).await), [1, 2, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn deleted_messages_expire_unless_they_are_in_flight() {
     let (_broker, clients, queue) = start(&[], &[]).await;
     clients.publish(TOPIC, 0, &["held", "lost", "lost", "kept"]).await;

@@ -25,6 +25,7 @@ pub mod config;
 mod coordinator;
 pub mod env;
 pub mod error;
+mod fingerprint;
 mod groups;
 mod http;
 mod ids;

@@ -45,6 +45,11 @@ pub enum ConditionError {
         "the records belong to partitions {0} and {1}, but an expected offset or a fence applies to one; specify a partition"
     )]
     SeveralPartitions(u32, u32),
+    /// The idempotency key, or a schedule's request ID, belongs to a request with other contents.
+    #[error(
+        "the idempotency key was first used for a request with different contents; use a new key"
+    )]
+    ContentsDiffer,
 }
 
 impl ConditionError {
@@ -53,7 +58,7 @@ impl ConditionError {
             Self::WrongOffset { .. } => "WRONG_OFFSET",
             Self::WriterFenced { .. } => "WRITER_FENCED",
             Self::UnknownFence { .. } => "UNKNOWN_FENCE",
-            Self::IdReused { .. } => "ID_REUSED",
+            Self::IdReused { .. } | Self::ContentsDiffer => "ID_REUSED",
             Self::SeveralPartitions(..) => "SEVERAL_PARTITIONS",
         }
     }

@@ -1,8 +1,9 @@
 //! Remembers a partition's latest batches with an idempotency key, so that a repeat from any
 //! process is written once.
 //!
-//! A hash of the key takes the place of the batch's producer ID, so replicas derive this state from
-//! batch headers alone. It is separate from the producer table, which keys would otherwise flush.
+//! A hash of the key takes the place of the batch's producer ID, and a fingerprint of the request
+//! that of its sequence number, so replicas derive this state from batch headers alone. It is
+//! separate from the producer table, which keys would otherwise flush.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,8 +17,10 @@ use crate::error::ConditionError;
 
 /// Maximum keys per partition. The oldest is evicted first, and a repeat of it is then a new batch.
 pub(super) const KEYS_MAX: usize = 50_000;
-/// The size of one key in a checkpoint.
+/// The size of one key in a checkpoint, without its fingerprint.
 pub(super) const ENCODED_KEY_BYTES: usize = 44;
+/// The feature level that fingerprints require. Older nodes would take the batch for a producer's.
+pub(crate) const FINGERPRINTS_LEVEL: u32 = 7;
 
 /// Set in the producer ID of a keyed batch. Allocated IDs count up from 0 and never reach it.
 const KEYED_ID_BIT: i64 = 1 << 62;
@@ -30,10 +33,25 @@ pub(crate) fn stamp_idempotency_key(
     batch: &[u8],
     key: &str,
 ) -> Result<(Bytes, BatchHeader), BatchError> {
+    stamp_fingerprint(batch, key, 0)
+}
+
+/// Stamps a batch with `key`, and with a fingerprint that a repeat must match unless either is 0.
+pub(crate) fn stamp_fingerprint(
+    batch: &[u8],
+    key: &str,
+    fingerprint: u32,
+) -> Result<(Bytes, BatchHeader), BatchError> {
     let hash = digest(&SHA256, key.as_bytes()).as_ref().get_u64();
-    let batch = restamp_producer(batch, KEYED_ID_BIT | (hash >> 2).cast_signed(), KEYED_EPOCH, 0)?;
+    let id = KEYED_ID_BIT | (hash >> 2).cast_signed();
+    let batch = restamp_producer(batch, id, KEYED_EPOCH, fingerprint.cast_signed())?;
     let header = BatchHeader::read(&batch)?;
     Ok((batch, header))
+}
+
+/// Returns the fingerprint of a batch that has been stamped.
+pub(crate) fn stamped_fingerprint(header: &BatchHeader) -> Option<u32> {
+    is_keyed(header).then_some(header.base_sequence.cast_unsigned())
 }
 
 /// Whether a batch carries an idempotency key instead of a producer.
@@ -41,7 +59,7 @@ pub(crate) fn stamp_idempotency_key(
 pub(super) fn is_keyed(header: &BatchHeader) -> bool {
     header.producer_id >= KEYED_ID_BIT
         && header.producer_epoch == KEYED_EPOCH
-        && header.base_sequence == 0
+        && header.base_sequence >= 0
         && !header.is_transactional()
 }
 
@@ -58,6 +76,23 @@ pub(super) struct KeyedBatches {
 struct KeyedBatch {
     at: EntryPosition,
     records: u32,
+    /// 0 if the batch has none.
+    fingerprint: u32,
+}
+
+impl KeyedBatch {
+    fn new(header: &BatchHeader, at: EntryPosition) -> Self {
+        Self {
+            at,
+            records: header.offset_span(),
+            fingerprint: header.base_sequence.cast_unsigned(),
+        }
+    }
+
+    fn contradicts(&self, header: &BatchHeader) -> bool {
+        let other = header.base_sequence.cast_unsigned();
+        self.fingerprint != other && self.fingerprint != 0 && other != 0
+    }
 }
 
 impl KeyedBatches {
@@ -71,13 +106,14 @@ impl KeyedBatches {
             Some(original) if original.records != records => {
                 Err(ConditionError::IdReused { records, original_records: original.records })
             }
+            Some(original) if original.contradicts(header) => Err(ConditionError::ContentsDiffer),
             original => Ok(original.map(|original| original.at)),
         }
     }
 
     /// Includes a proposed batch in the checks of later ones, until [`KeyedBatches::unstage`].
     pub(super) fn stage(&mut self, header: &BatchHeader, at: EntryPosition) {
-        self.staged.insert(header.producer_id, KeyedBatch { at, records: header.offset_span() });
+        self.staged.insert(header.producer_id, KeyedBatch::new(header, at));
     }
 
     /// Clears the staged batches, which by now have been either recorded or dropped.
@@ -90,7 +126,7 @@ impl KeyedBatches {
 
     /// Records a keyed batch that is in the log.
     pub(super) fn record(&mut self, header: &BatchHeader, at: EntryPosition) {
-        self.insert(header.producer_id, KeyedBatch { at, records: header.offset_span() });
+        self.insert(header.producer_id, KeyedBatch::new(header, at));
     }
 
     fn insert(&mut self, id: i64, batch: KeyedBatch) {
@@ -109,7 +145,7 @@ impl KeyedBatches {
     pub(super) fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(self.order.len() * ENCODED_KEY_BYTES);
         for id in &self.order {
-            let KeyedBatch { at, records } = self.by_id[id];
+            let KeyedBatch { at, records, .. } = self.by_id[id];
             out.put_i64(*id);
             out.put_u64(at.offset);
             out.put_u64(at.index);
@@ -120,7 +156,13 @@ impl KeyedBatches {
         out.freeze()
     }
 
-    pub(super) fn decode(encoded: &[u8]) -> Self {
+    /// Returns `ReplicaCheckpoint.keyed_fingerprints`.
+    pub(super) fn fingerprints(&self) -> Vec<u32> {
+        self.order.iter().map(|id| self.by_id[id].fingerprint).collect()
+    }
+
+    pub(super) fn decode(encoded: &[u8], fingerprints: &[u32]) -> Self {
+        let mut fingerprints = fingerprints.iter().copied();
         let mut table = Self::default();
         for row in encoded.as_chunks::<ENCODED_KEY_BYTES>().0 {
             let mut row = row.as_slice();
@@ -131,7 +173,8 @@ impl KeyedBatches {
                 term: row.get_u64(),
                 append_time_ms: row.get_i64(),
             };
-            table.insert(id, KeyedBatch { at, records: row.get_u32() });
+            let fingerprint = fingerprints.next().unwrap_or(0);
+            table.insert(id, KeyedBatch { at, records: row.get_u32(), fingerprint });
         }
         table
     }
@@ -168,11 +211,24 @@ mod tests {
         let at = |index| EntryPosition { offset: index * 2, index, term: 3, append_time_ms: 4 };
         let (mut table, full) = (KeyedBatches::default(), KEYS_MAX as u64);
         (0..full).for_each(|number| table.record(&header(number), at(number)));
-        let mut restored = KeyedBatches::decode(&table.encode());
+        let mut restored = KeyedBatches::decode(&table.encode(), &table.fingerprints());
         assert!(restored == table);
         assert_eq!(restored.check(&header(0)), Ok(Some(at(0))));
         restored.record(&header(full), at(full));
         assert_eq!(restored.check(&header(0)), Ok(None));
         assert_eq!(restored.check(&header(1)), Ok(Some(at(1))));
+    }
+
+    #[test]
+    fn fingerprints_are_compared_if_both_batches_have_one() {
+        let header = |base_sequence| BatchHeader { base_sequence, ..keyed("a") };
+        let at = EntryPosition { offset: 1, index: 2, term: 3, append_time_ms: 4 };
+        let mut table = KeyedBatches::default();
+        table.record(&header(7), at);
+        let restored = KeyedBatches::decode(&table.encode(), &table.fingerprints());
+        let expected = [Ok(Some(at)), Ok(Some(at)), Err(ConditionError::ContentsDiffer)];
+        assert_eq!([0, 7, 8].map(|it| restored.check(&header(it))), expected);
+        let from_older_release = KeyedBatches::decode(&table.encode(), &[]);
+        assert_eq!(from_older_release.check(&header(8)), Ok(Some(at)));
     }
 }

@@ -102,7 +102,9 @@ pub(crate) use epochs::EpochEnd;
 pub(crate) use fences::CONDITIONS_LEVEL;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use input::MaySync;
-pub(crate) use keyed_batches::stamp_idempotency_key;
+pub(crate) use keyed_batches::{
+    FINGERPRINTS_LEVEL, stamp_fingerprint, stamp_idempotency_key, stamped_fingerprint,
+};
 pub(crate) use marker::{
     Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch, TRANSACTIONS_LEVEL,
     Verification,

@@ -35,6 +35,7 @@ use crate::cluster::{Node, TopicView};
 use crate::coordinator::{Coordinators, InternalTopic, Now};
 use crate::env::{self, Clock, Tasks};
 use crate::error::{BrokerError, check_feature_level};
+use crate::fingerprint::Fingerprint;
 use crate::join::join_all;
 use crate::metrics::Metrics;
 use crate::relay::RelaySender;
@@ -122,6 +123,8 @@ impl Schedules {
         deadline: Deadline,
     ) -> Result<Vec<v1::Schedule>, ScheduleError> {
         let request_id = self.request_id(request.request_id);
+        let fingerprint =
+            (request.request_id != 0).then(|| Fingerprint::of_schedules(&request.schedules));
         let (series, first_unique): (u16, u128) = self.random.lock().random();
         let mut by_partition: BTreeMap<u32, (Vec<u32>, Vec<v1::NewSchedule>)> = BTreeMap::new();
         for (position, mut new) in (0_u32..).zip(request.schedules) {
@@ -140,8 +143,13 @@ impl Schedules {
                 let request =
                     Some(v1::ScheduleServiceCreateRequest { topic, schedules, request_id });
                 let user = user.unwrap_or_default().to_owned();
-                let create =
-                    Request::Create(CreateSchedules { request, topic_id, metadata_index, user });
+                let create = Request::Create(CreateSchedules {
+                    request,
+                    topic_id,
+                    metadata_index,
+                    user,
+                    fingerprint,
+                });
                 let response = self.call(partition, create, deadline).await?;
                 Ok::<_, ScheduleError>(positions.into_iter().zip(response.schedules))
             });

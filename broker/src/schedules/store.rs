@@ -1,5 +1,7 @@
 //! The records of one partition of `__scheduled`. Only their index is in memory.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use highwater_proto::batch::BatchView;
 use highwater_proto::internal::{ScheduleProducerRecord, ScheduleRecord, ScheduleRouteRecord};
@@ -82,6 +84,8 @@ pub(super) struct Entry {
     pub(super) schedule: v1::Schedule,
     pub(super) topic_id: String,
     pub(super) request_ids: Vec<u64>,
+    /// By request ID.
+    pub(super) fingerprints: BTreeMap<u64, u32>,
     /// The user who created or last replaced it; empty if that is unknown.
     pub(super) user: String,
 }
@@ -123,8 +127,13 @@ impl Store {
         self.bytes_read += value.as_ref().map_or(0, Bytes::len);
         match decode(offset, value)? {
             Some(ScheduleRecord {
-                schedule: Some(schedule), topic_id, request_ids, user, ..
-            }) => Ok(Entry { schedule, topic_id, request_ids, user }),
+                schedule: Some(schedule),
+                topic_id,
+                request_ids,
+                fingerprints,
+                user,
+                ..
+            }) => Ok(Entry { schedule, topic_id, request_ids, fingerprints, user }),
             _ => Err(malformed(offset)),
         }
     }
@@ -143,12 +152,20 @@ impl Store {
 
     /// Queues a schedule's new record.
     pub(super) fn put(&mut self, entry: Entry, metadata_index: u64, now_ms: i64) -> Timer {
-        let Entry { schedule, topic_id, request_ids, user } = entry;
+        let Entry { schedule, topic_id, request_ids, mut fingerprints, user } = entry;
+        fingerprints.retain(|id, _| request_ids.contains(id));
         let key = key(SCHEDULE_KEY, schedule.id.as_bytes());
         let ended_at_ms = if schedule.state() == v1::ScheduleState::Scheduled { 0 } else { now_ms };
         let schedule = Some(schedule);
-        let record =
-            ScheduleRecord { schedule, topic_id, metadata_index, request_ids, ended_at_ms, user };
+        let record = ScheduleRecord {
+            schedule,
+            topic_id,
+            metadata_index,
+            request_ids,
+            ended_at_ms,
+            user,
+            fingerprints,
+        };
         let timer = self.index.insert(&key[1..], self.next_offset(), &record);
         self.queue(key, Some(record.encode_to_vec()));
         timer

@@ -28,7 +28,6 @@ use crate::error::BrokerError;
 use crate::net::{InFlight, InFlightPermit};
 use crate::replica::{
     AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle, is_relay,
-    stamp_idempotency_key,
 };
 use crate::traces;
 use crate::transactions::QueuedAppend;
@@ -255,7 +254,10 @@ impl Service {
             (None, Some(required)) => {
                 let ValidConditions { expected, idempotency_key } = *required;
                 let (batch, header) = match idempotency_key {
-                    Some(key) => stamp_idempotency_key(&batch, &key)?,
+                    Some(key) => {
+                        let stamping = self.stamp_key(&topic.name, &handle, batch, &header, &key);
+                        forbid_sync_after_wait(Box::pin(stamping), &mut may_sync).await?
+                    }
                     None => (batch, header),
                 };
                 let ticket = handle.append_if(batch, &header, conditions, expected, may_sync)?;

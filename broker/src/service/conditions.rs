@@ -1,6 +1,8 @@
 //! Conditional publishing through any node: validates conditions, selects the partition that they
 //! apply to, and claims fences. The leader evaluates them (`replica/core/conditions.rs`).
 
+use bytes::Bytes;
+use highwater_proto::batch::{self, BatchHeader, BatchLimits, Compression, ValidateDepth};
 use highwater_proto::conditions::{SeveralPartitions, check_name, common_partition};
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
@@ -10,14 +12,25 @@ use super::append::AppendMode;
 use super::error::{CallError, from_leader};
 use super::fault_hook::FaultPoint;
 use super::visible_cluster::count;
-use super::{BatchOrigin, Service, produce_timeout, reject_internal_topic, wire_offset};
+use super::{
+    BatchOrigin, Service, produce_timeout, reject_internal_topic, wire_offset, with_deferred_inputs,
+};
 use crate::access::{Principal, Resource, Right};
 use crate::error::{BrokerError, ConditionError, check_feature_level};
+use crate::fingerprint::Fingerprint;
+use crate::join::join_all;
 use crate::net::InFlight;
-use crate::replica::{CONDITIONS_LEVEL, Expectations};
+use crate::replica::{
+    CONDITIONS_LEVEL, Expectations, FINGERPRINTS_LEVEL, PartitionHandle, stamp_fingerprint,
+    stamped_fingerprint,
+};
+
+/// An expected offset that no partition reaches. Duplicates are detected first, so a batch with it
+/// only looks up its idempotency key.
+const LOOKUP_OFFSET: i64 = i64::MAX;
 
 /// The conditions of a request that may be forwarded.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RequestConditions {
     pub(crate) conditions: v1::PublishConditions,
     /// The ID that the topic must have; empty for any.
@@ -60,6 +73,75 @@ impl Service {
         check_feature_level("conditional publishing", CONDITIONS_LEVEL, self.node.feature_level())
     }
 
+    /// Stamps a validated batch with its idempotency key and its fingerprint.
+    pub(super) async fn stamp_key(
+        &self,
+        topic: &str,
+        handle: &PartitionHandle,
+        batch: Bytes,
+        header: &BatchHeader,
+        key: &str,
+    ) -> Result<(Bytes, BatchHeader), BrokerError> {
+        let fingerprint = match stamped_fingerprint(header) {
+            _ if self.node.feature_level() < FINGERPRINTS_LEVEL => 0,
+            // The node that encoded the batch has hashed its whole request.
+            Some(fingerprint) => fingerprint,
+            None if header.compression()? == Compression::None => {
+                Fingerprint::of_batch(batch.clone())?
+            }
+            None => {
+                let (bytes, batch) = (batch.len(), batch.clone());
+                let hash = move |decompressed_bytes_max| {
+                    // This fails if the records need a larger share of the budget.
+                    let limits = BatchLimits { decompressed_bytes_max, ..BatchLimits::CEILING };
+                    batch::validate(&batch, ValidateDepth::Structure, &limits)?;
+                    Ok(Fingerprint::of_batch(batch.clone())?)
+                };
+                handle.decompressor().check_published(&self.tasks, topic, bytes, hash).await?
+            }
+        };
+        Ok(stamp_fingerprint(&batch, key, fingerprint)?)
+    }
+
+    /// Appends one batch to each of several partitions, unless one of them knows the idempotency
+    /// key from a different request. Returns each partition's outcome.
+    pub(super) async fn produce_each_if(
+        &self,
+        in_flight: &InFlight,
+        mut requests: Vec<v1::ProduceRequest>,
+        required: &RequestConditions,
+    ) -> Vec<Result<v1::ProduceResponse, CallError>> {
+        let mut outcomes = Vec::with_capacity(requests.len());
+        if requests.len() > 1 && required.conditions.idempotency_key.is_some() {
+            let mut lookup = required.clone();
+            lookup.conditions.expected_offset = Some(LOOKUP_OFFSET);
+            let found = self.send_each_if(in_flight, &requests, &lookup).await;
+            for (request, outcome) in std::mem::take(&mut requests).into_iter().zip(found) {
+                match outcome.as_ref().map_err(CallError::reason) {
+                    Err("ID_REUSED") => return vec![outcome],
+                    Err("WRONG_OFFSET") => requests.push(request),
+                    _ => outcomes.push(outcome),
+                }
+            }
+        }
+        outcomes.extend(self.send_each_if(in_flight, &requests, required).await);
+        outcomes
+    }
+
+    async fn send_each_if(
+        &self,
+        in_flight: &InFlight,
+        requests: &[v1::ProduceRequest],
+        required: &RequestConditions,
+    ) -> Vec<Result<v1::ProduceResponse, CallError>> {
+        let mut sends = Vec::with_capacity(requests.len());
+        for request in requests {
+            let attempt = move || self.produce_if_at_leader(in_flight, request.clone(), required);
+            sends.push(self.retry_until_leader(attempt));
+        }
+        with_deferred_inputs(join_all(sends)).await
+    }
+
     /// Assigns partitions to records, so that a retry of the request selects the same ones. An
     /// expected offset or a fence requires a single partition.
     pub(super) async fn place_records(
@@ -96,7 +178,7 @@ impl Service {
     }
 
     /// Appends one batch with conditions to one partition, locally or by forwarding it once.
-    pub(super) async fn produce_if_at_leader(
+    async fn produce_if_at_leader(
         &self,
         in_flight: &InFlight,
         request: v1::ProduceRequest,
@@ -123,9 +205,16 @@ impl Service {
         in_flight: &InFlight,
         request: v1::ConditionalProduceRequest,
     ) -> Result<v1::ProduceResponse, BrokerError> {
-        // The forwarding node counts only its own errors.
+        let is_lookup =
+            request.conditions.as_ref().and_then(|it| it.expected_offset) == Some(LOOKUP_OFFSET);
         let produced = self.produce_if_here(in_flight, request).await;
-        produced.inspect_err(|error| self.metrics.produce_failed(error.reason()))
+        // The forwarding node counts only its own errors.
+        match &produced {
+            Err(BrokerError::Condition(ConditionError::WrongOffset { .. })) if is_lookup => {}
+            Err(error) => self.metrics.produce_failed(error.reason()),
+            Ok(_) => {}
+        }
+        produced
     }
 
     async fn produce_if_here(

@@ -162,29 +162,31 @@ impl Service {
         batches: Vec<(u32, Bytes)>,
         required: Option<&RequestConditions>,
     ) -> Result<v1::ProduceResponse, CallError> {
-        let produced = batches.into_iter().map(|(partition, batch)| {
-            let one = v1::ProduceRequest {
-                topic: request.topic.clone(),
-                partition: Some(partition),
-                acks: request.acks,
-                batch,
-                timeout_ms: request.timeout_ms,
-                ..v1::ProduceRequest::default()
-            };
-            async move {
-                let Some(required) = required else {
+        let requests = batches.into_iter().map(|(partition, batch)| v1::ProduceRequest {
+            topic: request.topic.clone(),
+            partition: Some(partition),
+            acks: request.acks,
+            batch,
+            timeout_ms: request.timeout_ms,
+            ..v1::ProduceRequest::default()
+        });
+        let outcomes = match required {
+            // Boxed, so that it does not enlarge the future of every request.
+            Some(required) => {
+                Box::pin(self.produce_each_if(in_flight, requests.collect(), required)).await
+            }
+            None => {
+                let produced = requests.map(|one| async move {
                     let attempt =
                         || self.produce_at_leader(in_flight, one.clone(), BatchOrigin::Native);
-                    return self.retry_until_leader(attempt).await;
-                };
-                // Boxed, so that it does not enlarge the future of every request.
-                let attempt = || self.produce_if_at_leader(in_flight, one.clone(), required);
-                Box::pin(self.retry_until_leader(attempt)).await
+                    self.retry_until_leader(attempt).await
+                });
+                with_deferred_inputs(join_all(produced)).await
             }
-        });
+        };
         let mut acks = Vec::new();
         let mut failed = None;
-        for outcome in with_deferred_inputs(join_all(produced)).await {
+        for outcome in outcomes {
             match outcome {
                 Ok(response) => acks.extend(response.acks),
                 Err(error) => failed = failed.or(Some(error)),

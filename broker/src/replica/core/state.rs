@@ -37,8 +37,8 @@ const PRODUCERS_BYTES_MAX: usize = PRODUCERS_MAX
 const TRANSACTIONS_BYTES_MAX: usize =
     MARKERS_MAX * message_bytes_max(7, 2) + OPEN_TRANSACTIONS_MAX * message_bytes_max(4, 0);
 /// The share of the most fences and idempotency keys.
-const CONDITIONS_BYTES_MAX: usize =
-    FENCES_MAX * (message_bytes_max(1, 1) + NAME_BYTES_MAX) + KEYS_MAX * ENCODED_KEY_BYTES;
+const CONDITIONS_BYTES_MAX: usize = FENCES_MAX * (message_bytes_max(1, 1) + NAME_BYTES_MAX)
+    + KEYS_MAX * (ENCODED_KEY_BYTES + size_of::<u32>());
 
 const _: () = assert!(
     PRODUCERS_BYTES_MAX + TRANSACTIONS_BYTES_MAX + CONDITIONS_BYTES_MAX + QUEUES_BYTES_MAX
@@ -148,6 +148,7 @@ impl PartitionState {
             transactions: self.transactions.to_proto(),
             fences: self.fences.to_proto(),
             keyed_batches: self.keyed_batches.encode(),
+            keyed_fingerprints: self.keyed_batches.fingerprints(),
             append_time_ms: self.append_time_ms,
             ..ReplicaCheckpoint::default()
         }
@@ -167,7 +168,10 @@ impl PartitionState {
                 .map(Transactions::from_proto)
                 .unwrap_or_default(),
             fences: Fences::from_proto(&checkpoint.fences),
-            keyed_batches: KeyedBatches::decode(&checkpoint.keyed_batches),
+            keyed_batches: KeyedBatches::decode(
+                &checkpoint.keyed_batches,
+                &checkpoint.keyed_fingerprints,
+            ),
             append_time_ms: checkpoint.append_time_ms,
         }
     }

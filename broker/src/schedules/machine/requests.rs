@@ -9,7 +9,7 @@ use highwater_proto::v1::{self, ScheduleState};
 use prost::Message;
 
 use super::Machine;
-use crate::error::{BrokerError, CapacityLimit};
+use crate::error::{BrokerError, CapacityLimit, ConditionError};
 use crate::schedules::index::Timer;
 use crate::schedules::store::Entry;
 use crate::schedules::validation::{due_at_ms, invalid};
@@ -68,7 +68,7 @@ impl Machine {
     }
 
     fn create(&mut self, create: CreateSchedules) -> Result<Vec<v1::Schedule>, BrokerError> {
-        let CreateSchedules { request, topic_id, metadata_index, user } = create;
+        let CreateSchedules { request, topic_id, metadata_index, user, fingerprint } = create;
         let v1::ScheduleServiceCreateRequest { topic, schedules, request_id } =
             request.unwrap_or_default();
         // With older metadata, the topic would seem deleted.
@@ -81,13 +81,19 @@ impl Machine {
             return Err(BrokerError::Overloaded { what: "the size of unwritten schedules", limit });
         }
         let is_retry = |found: &Found| {
-            found.entry.schedule.topic == topic && found.entry.request_ids.contains(&request_id)
+            found.entry.topic_id == topic_id && found.entry.request_ids.contains(&request_id)
         };
         let (mut checked, mut added) = (Vec::with_capacity(schedules.len()), 0);
         for new in schedules {
             let found = self.find(&new.id)?;
             let at_ms = match &found {
-                Some(found) if is_retry(found) => found.entry.schedule.at_ms,
+                Some(found) if is_retry(found) => {
+                    let original = found.entry.fingerprints.get(&request_id);
+                    if original.zip(fingerprint).is_some_and(|(original, new)| *original != new) {
+                        return Err(ConditionError::ContentsDiffer.into());
+                    }
+                    found.entry.schedule.at_ms
+                }
                 _ => {
                     added += usize::from(!self.check_replaceable(found.as_ref(), &topic)?);
                     self.due_at_ms(new.time)?
@@ -102,17 +108,18 @@ impl Machine {
 
         let mut created = Vec::with_capacity(checked.len());
         for (v1::NewSchedule { id, partition, record, .. }, at_ms, found) in checked {
-            let earlier_requests = match found {
+            let (earlier_requests, mut fingerprints) = match found {
                 Some(found) if is_retry(&found) => {
                     created.push(self.describe(&found));
                     continue;
                 }
                 Some(Found { timer, entry }) => {
                     self.unroute(timer);
-                    entry.request_ids
+                    (entry.request_ids, entry.fingerprints)
                 }
-                None => Vec::new(),
+                None => Default::default(),
             };
+            fingerprints.extend(fingerprint.map(|it| (request_id, it)));
             let (topic, state) = (topic.clone(), ScheduleState::Scheduled.into());
             let schedule =
                 v1::Schedule { id, topic, partition, at_ms, state, ..Default::default() };
@@ -120,6 +127,7 @@ impl Machine {
                 schedule: v1::Schedule { record, ..schedule.clone() },
                 topic_id: topic_id.clone(),
                 request_ids: remember(earlier_requests, request_id),
+                fingerprints,
                 user: user.clone(),
             };
             let timer = self.put(entry.clone());

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::coordinator::simulation::decode_records;
+use crate::fingerprint::Fingerprint;
 use crate::relay::Outcome;
 use crate::schedules::simulation::view_with_topic;
 
@@ -99,12 +100,14 @@ impl Fixture {
         schedules: Vec<v1::NewSchedule>,
     ) -> Result<Vec<v1::Schedule>, &'static str> {
         let (topic, topic_id) = (topic.to_owned(), topic.to_owned());
+        let fingerprint = Some(Fingerprint::of_schedules(&schedules));
         let request = Some(v1::ScheduleServiceCreateRequest { topic, schedules, request_id });
         self.call(Request::Create(CreateSchedules {
             request,
             topic_id,
             metadata_index: 1,
             user: String::new(),
+            fingerprint,
         }))
     }
 
@@ -326,4 +329,18 @@ fn the_horizon_and_the_number_of_schedules_are_limited() {
     fixture.create(vec![new("b", 8_000)]).unwrap();
     fixture.cancel("a", 7).unwrap();
     fixture.create(vec![new("c", 9_000)]).unwrap();
+}
+
+#[test]
+fn a_request_id_with_other_contents_is_rejected_after_replacement_and_publication() {
+    let mut fixture = Fixture::new();
+    fixture.create_in(TOPIC, 77, vec![new("a", 9_000)]).unwrap();
+    fixture.create_in(TOPIC, 78, vec![new("a", 0)]).unwrap();
+    assert_eq!(fixture.publish_at(0), ["a"]);
+    fixture.fail_over(0);
+    for changed in [vec![new("a", 0)], vec![new("b", 0), new("a", 9_000)]] {
+        assert_eq!(fixture.create_in(TOPIC, 77, changed), Err("ID_REUSED"));
+    }
+    fixture.create_in(TOPIC, 77, vec![new("a", 9_000)]).unwrap();
+    assert_eq!(fixture.publish_at(9_000), NOTHING);
 }

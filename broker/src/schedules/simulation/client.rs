@@ -94,7 +94,7 @@ impl Client {
                 request: Some(request),
                 topic_id,
                 metadata_index: 1,
-                user: String::new(),
+                ..CreateSchedules::default()
             })
         };
         InFlight { id, own, request, expires_at }

@@ -84,7 +84,9 @@ impl Deferral {
                 // An unescaped '+' before the zone's offset arrives as a space.
                 let at = at.trim_start_matches('@').replace(' ', "+");
                 let at_ms = positions::parse_time(&at, now_ms);
-                Time::AtMs(at_ms.map_err(|why| HttpError::invalid("at", why))?)
+                let at_ms = at_ms.map_err(|why| HttpError::invalid("at", why))?;
+                // A time such as `-5m` is due at once, and must be the same in a retry.
+                Time::AtMs(if at.starts_with('-') { 0 } else { at_ms })
             }
             (None, Some(delay)) => {
                 let why = "must be a duration with a unit, for example 30s, 15m or 7d";

@@ -66,3 +66,48 @@ async fn repeated_idempotency_key_gets_the_original_response() {
     }
     assert_eq!(count_events(&site).await, 4);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idempotency_key_with_other_contents_is_rejected_and_writes_nothing() {
+    let site = WebBroker::start_with(|config| config.schedules.partitions = 1).await;
+    site.broker.clients().create_topic("orders", 3).await;
+    let event = "ce-specversion: 1.0\r\nce-id: e1\r\nce-source: /shop\r\nce-type: placed\r\n";
+    let traced = "traceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01\r\n";
+    let pair =
+        r#"[{"value": "x", "partition": 0, "timestamp_ms": 55}, {"value": "y", "partition": 1}]"#;
+    let changes = [
+        ("\"x\"", "\"z\""),
+        ("k1", "k2"),
+        ("e1", "e2"),
+        ("placed", "paid"),
+        ("1h", "2h"),
+        ("55", "56"),
+        (": 1}", ": 2}"),
+    ];
+    let requests = [
+        [EVENTS, "partition=0&key=k1&expected_offset=0", event, "\"x\""],
+        [EVENTS, "delay=1h&key=k1", event, "\"x\""],
+        [BATCH, "", "", pair],
+        [BATCH, "delay=1h", "", pair],
+    ];
+    for (key, request) in requests.into_iter().enumerate() {
+        let post = async |[path, query, head, body]: &[String; 4], trace: &str| {
+            let head = format!("{JSON}{head}{trace}idempotency-key: {key}\r\n");
+            site.send_request("POST", &format!("{path}?{query}"), &head, body).await
+        };
+        let original = post(&request.map(str::to_owned), "").await;
+        assert!(matches!(original.code, 201 | 202), "{original:?}");
+        let variants = changes.map(|(from, to)| request.map(|part| part.replace(from, to)));
+        for changed in variants.iter().filter(|changed| **changed != request) {
+            assert_eq!(
+                post(changed, "").await.reason(),
+                (422, "ID_REUSED".to_owned()),
+                "{changed:?}"
+            );
+        }
+        let retry = post(&request.map(str::to_owned), traced).await;
+        assert_eq!((retry.code, retry.json()), (original.code, original.json()));
+    }
+    assert_eq!(count_events(&site).await, 3);
+    assert_eq!(site.page_of("/v1/schedules").await["schedules"].as_array().unwrap().len(), 3);
+}

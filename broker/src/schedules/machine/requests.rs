@@ -147,6 +147,14 @@ impl Machine {
         let id = &found.entry.schedule.id;
         match self.state_of(found) {
             ScheduleState::Published | ScheduleState::Cancelled => Ok(false),
+            // A consumer may have received the record before its completion has arrived here. The
+            // request is retried until the ID is free.
+            ScheduleState::Publishing
+                if found.timer.time_ms <= self.now.wall_ms || self.is_suspended =>
+            {
+                let why = format!("schedule '{id}' is being published");
+                Err(BrokerError::NotReady { why })
+            }
             // The caller's permission covers only its own topic.
             _ if found.entry.schedule.topic != topic => {
                 Err(invalid("id", format!("'{id}' belongs to a schedule of another topic")))

@@ -344,3 +344,16 @@ fn a_request_id_with_other_contents_is_rejected_after_replacement_and_publicatio
     fixture.create_in(TOPIC, 77, vec![new("a", 9_000)]).unwrap();
     assert_eq!(fixture.publish_at(9_000), NOTHING);
 }
+
+#[test]
+fn an_id_whose_record_may_have_arrived_can_be_reused_once_that_is_confirmed() {
+    let mut fixture = Fixture::new();
+    fixture.create(vec![new("tick", 1_000)]).unwrap();
+    assert_eq!(values(&fixture.send_at(1_000)[0].1), ["tick"]);
+    assert_eq!(fixture.create(vec![new("tick", 2_000)]), Err("NOT_READY"));
+    fixture.fail_over(0);
+    assert_eq!(fixture.create(vec![new("tick", 2_000)]), Err("NOT_READY"));
+    assert_eq!(fixture.publish_at(1_000), ["tick"]);
+    fixture.create(vec![new("tick", 2_000)]).unwrap();
+    assert_eq!(fixture.publish_at(2_000), ["tick"]);
+}

@@ -110,6 +110,9 @@ impl Actor<Context, Message> for Client {
         message: Message,
     ) {
         let Message::Response { id, result } = message else { panic!("received {message:?}") };
+        if result == Err("NOT_READY") {
+            return cluster.count("requests repeated until a publication completes");
+        }
         let Some(InFlight { mut own, request, .. }) = self.in_flight.take_if(|it| it.id == id)
         else {
             return;

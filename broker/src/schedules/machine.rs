@@ -6,6 +6,7 @@
 //! [`Machine::take_output`]. Its records must be committed before its responses are sent, and
 //! before the next call. After an error from anything but a request, the machine must be dropped.
 
+mod orphans;
 mod publishing;
 mod requests;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use std::time::Duration;
 use highwater_proto::internal::{ScheduleProducerRecord, ScheduleRouteRecord};
 use highwater_proto::v1::ScheduleState;
 
+use self::orphans::OrphanSweep;
 use super::index::{Index, Timer};
 use super::sorted_set::SortedSet;
 use super::store::{Decoded, Entry, Log, Store};
@@ -90,6 +92,7 @@ pub(super) struct Machine {
     in_flight: BTreeMap<GroupId, usize>,
     /// The metadata index at which all routes' targets were last known to exist.
     routes_checked_at: u64,
+    orphans: OrphanSweep,
 
     now: Now,
     view: Arc<SharedView>,
@@ -114,6 +117,7 @@ impl Machine {
             publishing: BTreeSet::new(),
             in_flight: BTreeMap::new(),
             routes_checked_at: 0,
+            orphans: OrphanSweep::default(),
             now: Now::default(),
             view: Arc::default(),
             is_suspended: false,
@@ -128,6 +132,11 @@ impl Machine {
             Decoded::Leadership => {}
             Decoded::Schedule(id, Some(record)) => {
                 self.require_metadata(record.metadata_index);
+                if let Some(schedule) = &record.schedule
+                    && schedule.state() == ScheduleState::Scheduled
+                {
+                    self.orphans.watch(&record.topic_id, &schedule.topic);
+                }
                 self.store.index.insert(&id, offset, &record);
             }
             Decoded::Schedule(id, None) => self.store.index.remove(&id),
@@ -162,6 +171,7 @@ impl Machine {
 
     /// Sets the time and the cluster view for one iteration.
     pub(super) fn begin_iteration(&mut self, now: Now, view: Arc<SharedView>, is_suspended: bool) {
+        self.orphans.check(&view);
         (self.now, self.view, self.is_suspended) = (now, view, is_suspended);
     }
 
@@ -171,6 +181,7 @@ impl Machine {
         if !self.is_suspended {
             self.route_due()?;
             self.begin_intents()?;
+            self.sweep_orphans()?;
             self.expire(|index| &index.finished, self.limits.finished_retention_ms)?;
             self.expire(|index| &index.failed, self.limits.failed_retention_ms)?;
         }
@@ -187,7 +198,8 @@ impl Machine {
             let ended_at_ms = timers.first()?.time_ms;
             Some(self.monotonic_at(ended_at_ms.saturating_add(retention_ms + EXPIRY_DELAY_MS)))
         });
-        expiries.chain(self.publishing_deadline()).min().filter(|_| !self.is_suspended)
+        let deadlines = expiries.chain(self.publishing_deadline()).chain(self.orphans.deadline());
+        deadlines.min().filter(|_| !self.is_suspended)
     }
 
     pub(super) fn take_output(&mut self) -> Output {

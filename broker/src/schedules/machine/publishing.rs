@@ -17,6 +17,7 @@ use highwater_proto::v1::ScheduleState;
 use prost::Message;
 
 use super::Machine;
+use super::orphans::TOPIC_DELETED;
 use crate::cluster::GroupId;
 use crate::cluster::topic_config::TopicConfig;
 use crate::coordinator::Now;
@@ -36,8 +37,6 @@ const ROUTED_PER_WINDOW_MAX: usize = 1_000;
 const ROUTING_WINDOW: Duration = Duration::from_millis(50);
 /// No further batch is sent while this many bytes are in flight.
 const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
-
-const TOPIC_DELETED: &str = "the topic was deleted";
 
 impl Machine {
     /// Whether [`Self::set_producer_id`] must be called before anything can be published.

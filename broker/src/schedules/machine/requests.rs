@@ -9,6 +9,7 @@ use highwater_proto::v1::{self, ScheduleState};
 use prost::Message;
 
 use super::Machine;
+use super::orphans::TOPIC_DELETED;
 use crate::error::{BrokerError, CapacityLimit, ConditionError};
 use crate::schedules::index::Timer;
 use crate::schedules::store::Entry;
@@ -58,13 +59,18 @@ impl Machine {
     fn state_of(&self, Found { timer, entry }: &Found) -> ScheduleState {
         match self.publishing.contains(timer) {
             true => ScheduleState::Publishing,
+            false if self.is_orphan(entry) => ScheduleState::Failed,
             false => entry.schedule.state(),
         }
     }
 
     fn describe(&self, found: &Found) -> v1::Schedule {
         let state = self.state_of(found).into();
-        v1::Schedule { state, record: None, ..found.entry.schedule.clone() }
+        let mut schedule = v1::Schedule { state, record: None, ..found.entry.schedule.clone() };
+        if self.is_orphan(&found.entry) {
+            TOPIC_DELETED.clone_into(&mut schedule.error);
+        }
+        schedule
     }
 
     fn create(&mut self, create: CreateSchedules) -> Result<Vec<v1::Schedule>, BrokerError> {
@@ -106,6 +112,7 @@ impl Machine {
             return Err(CapacityLimit::Schedules.exceeded(schedules_max.to_string()));
         }
 
+        self.orphans.watch(&topic_id, &topic);
         let mut created = Vec::with_capacity(checked.len());
         for (v1::NewSchedule { id, partition, record, .. }, at_ms, found) in checked {
             let (earlier_requests, mut fingerprints) = match found {
@@ -209,7 +216,8 @@ impl Machine {
         let from = list.from.map_or(Timer::MIN, Timer::from);
         let (index, count) = (&self.store.index, EXAMINED_MAX + 1);
         let mut timers: Vec<Timer> = match filter.state() {
-            ScheduleState::Failed => Vec::new(),
+            // Until a sweep ends, some pending schedules count as failed.
+            ScheduleState::Failed if self.orphans.deadline().is_none() => Vec::new(),
             ScheduleState::Publishing => {
                 self.publishing.range(from..).take(count).copied().collect()
             }
@@ -235,8 +243,8 @@ impl Machine {
                 && schedule.id.starts_with(&filter.prefix)
                 && [ScheduleState::Unspecified, schedule.state()].contains(&filter.state());
             // A backup would save it for a later topic of the same name.
-            let is_orphan = found.entry.schedule.state() == ScheduleState::Scheduled
-                && self.topic_of(&found.entry).is_none();
+            let is_orphan =
+                schedule.state() == ScheduleState::Publishing && self.is_orphan(&found.entry);
             if is_selected && !(is_orphan && filter.include_records) {
                 schedule.record = found.entry.schedule.record.filter(|_| filter.include_records);
                 bytes += schedule.encoded_len();

@@ -357,3 +357,23 @@ fn an_id_whose_record_may_have_arrived_can_be_reused_once_that_is_confirmed() {
     fixture.create(vec![new("tick", 2_000)]).unwrap();
     assert_eq!(fixture.publish_at(2_000), ["tick"]);
 }
+
+#[test]
+fn schedules_of_a_deleted_topic_fail_long_before_they_are_due() {
+    for has_new_leader in [false, true] {
+        let mut fixture = Fixture::new();
+        fixture.create((0..300).map(|id| new(&id.to_string(), 1_000_000)).collect()).unwrap();
+        let mut view = view_with_topic("other", &[12], &[]);
+        view.metadata_index = 2;
+        fixture.view = Arc::new(view);
+        if has_new_leader {
+            fixture.fail_over(0);
+        }
+        assert_eq!(fixture.listed()[0], ("0".to_owned(), ScheduleState::Failed));
+        fixture.create_in("other", 9, vec![new("kept", 2_000_000)]).unwrap();
+        assert_eq!(fixture.machine.next_deadline(), Some(Duration::from_millis(50)));
+        fixture.send_at(50);
+        let figures = fixture.machine.figures();
+        assert_eq!((figures.pending, figures.failed), (1, 300));
+    }
+}

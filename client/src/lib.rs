@@ -148,6 +148,9 @@ pub use highwater_proto::bounded;
 pub use highwater_proto::deletion::Deletion;
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]
+pub use highwater_proto::dependents;
+/// Shared with `broker-cli`, which depends only on this crate.
+#[doc(hidden)]
 pub use highwater_proto::escape;
 pub use highwater_proto::isolation::Isolation;
 /// Shared with `broker-cli`, which depends only on this crate.

@@ -13,6 +13,7 @@ mod convert;
 pub mod coverage;
 pub mod dead_letter;
 pub mod deletion;
+pub mod dependents;
 pub mod epochs;
 #[doc(hidden)]
 pub mod escape;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::dependents::Impact;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{
     self, Authorization, MetadataCommand, MetadataOutcome, PartitionPlacement,
@@ -22,7 +23,7 @@ use super::placement::{self, Loads};
 use super::queues::QUEUES_LEVEL;
 use super::throttle::THROTTLE_LEVEL;
 use super::view::TopicView;
-use super::{GroupId, METADATA_GROUP, NodeId};
+use super::{GroupId, METADATA_GROUP, NodeId, QueueOrder};
 use crate::error::{Argument, BrokerError, CapacityLimit, QueueErrorKind, check_feature_level};
 
 /// Timeout for a request to the metadata group.
@@ -339,6 +340,10 @@ impl Node {
             placements: placed.into_iter().map(|nodes| PartitionPlacement { nodes }).collect(),
         };
         self.propose_metadata(command(Command::AddPartitions(add))).await?;
+        let queues = view.queues.of_topic(&topic.id);
+        for queue in queues.iter().filter(|queue| queue.settings.order != QueueOrder::None) {
+            tracing::warn!(topic = name, "{}", Impact::OrderBreaks(&queue.name));
+        }
         self.wait_for_leaders(name).await
     }
 

@@ -51,6 +51,8 @@ pub(super) struct Findings {
     fragile_topics: BTreeMap<usize, Vec<Arc<TopicView>>>,
     /// The transactions that have held readers back for long.
     transactions: Vec<v1::TransactionDescription>,
+    /// The queues whose dead letters could not be written, each with their number.
+    unwritten_dead_letters: Vec<(String, u64)>,
 }
 
 /// The result of a health check.
@@ -180,12 +182,13 @@ impl Service {
         }
         let metadata_group = self.node.check_metadata_group().await;
         let view = self.node.shared_view();
-        let (nodes, wrong_directories, quarantined, partitions, transactions) = futures::join!(
+        let (nodes, wrong_directories, quarantined, partitions, transactions, unwritten) = futures::join!(
             self.node.node_reports(),
             self.node.wrong_directories(),
             self.quarantined_metadata_replicas(),
             self.all_partitions(),
-            self.long_open_transactions()
+            self.long_open_transactions(),
+            self.unwritten_dead_letters()
         );
         let (dead, awaited) = (nodes.unreachable, self.node.awaited_nodes());
         for node in dead.iter().filter_map(|node| view.nodes.get(node)) {
@@ -216,6 +219,7 @@ impl Service {
         let is_growing = |name: &String| growing.binary_search_by(|it| it.topic.cmp(name)).is_ok();
         found.fragile_topics = fragile_topics(&view, is_growing);
         found.transactions = transactions;
+        found.unwritten_dead_letters = unwritten;
         found
     }
 
@@ -282,6 +286,7 @@ impl Service {
         health.advice.extend(self.config.schedules.paused.then(|| PAUSED_NOTICE.to_owned()));
         let transactions = found.transactions.iter();
         health.advice.extend(transactions.map(|it| self.long_open_notice(principal, it)));
+        health.advice.extend(self.queue_notices(principal, &found.unwritten_dead_letters));
         health.advice.extend(self.node.rollback_notice());
         health.advice.extend(self.weak_tls_notice());
         health.advice.extend(self.unowned_dead_letters(principal));

@@ -16,6 +16,7 @@ use super::Session;
 use super::acl::list_if_supported;
 use super::queue::definitions_if_supported;
 use super::quota::{self, all_quotas, set_limit};
+use super::topic::dependents;
 use crate::acl;
 use crate::args::Apply;
 use crate::deletion::{confirm_or_warn, warn_if_unit_is_missing};
@@ -33,6 +34,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     let manifest = Manifest::read(&files)?;
     let client = session.connect().await?;
     let mut steps = plan(session, &client, &manifest, is_dry_run || prune).await?;
+    warn_about_dependents(&client.admin(), &steps, prune).await;
     let format = session.format(out);
     if is_dry_run {
         let is_pending = |step: &Step| prune || step.change != Change::Remove;
@@ -77,6 +79,20 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     match format {
         Format::Table => Ok(()),
         _ => output::show(format, &steps, |_| String::new()),
+    }
+}
+
+async fn warn_about_dependents(admin: &Admin, steps: &[Step], prune: bool) {
+    for step in steps {
+        match &step.action {
+            Action::AlterTopic { name, partitions, .. } if *partitions > 0 => {
+                dependents::warn_before_growth(admin, name, *partitions).await;
+            }
+            Action::DeleteTopic(name) if prune => {
+                dependents::warn_before_deletion(admin, name).await
+            }
+            _ => {}
+        }
     }
 }
 

@@ -2,9 +2,11 @@
 //!
 //! Names and values are validated by the broker, so that all clients get the same checks.
 
+pub(super) mod dependents;
 mod starting;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use highwater_client::{Admin, FetchOptions, NewTopic, Start, reason};
 
@@ -72,6 +74,7 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                 topic = Some(session.with_timeout(&context, changed).await?);
             }
             if let Some(partitions) = partitions {
+                dependents::warn_before_growth(&admin, &name, partitions).await;
                 let added = session.change_with_retry(&context, async |admin: Admin| {
                     admin.add_partitions(&name, partitions).await
                 });
@@ -106,6 +109,9 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                 Ok(topic.records().map(|records| format!("{records} records")))
             });
             let records = records.await?;
+            if session.yes || is_interactive() {
+                dependents::warn_before_deletion(&session.connect().await?.admin(), &name).await;
+            }
             confirm(session.yes, &format!("deletes topic '{name}' with {records}"))?;
             let admin = session.connect().await?.admin();
             session.with_timeout(&format!("deleting '{name}'"), admin.delete_topic(&name)).await?;
@@ -127,6 +133,10 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             let to = to.start()?;
             let count = async |admin: &Admin| trimmed_records(admin, &name, partition, to).await;
             let records = count_for_prompt(session, count).await?;
+            if session.yes || is_interactive() {
+                let admin = session.connect().await?.admin();
+                dependents::warn_before_trim(&admin, &name, partition, to).await;
+            }
             let loss = format!("deletes {records} in partition {partition} of topic '{name}'");
             confirm(session.yes, &loss)?;
             let admin = session.connect().await?.admin();
@@ -203,6 +213,17 @@ async fn trimmed_records(
     partition: u32,
     to: Start,
 ) -> Result<Option<String>, Failure> {
+    let offsets = trim_offsets(admin, name, partition, to).await?;
+    Ok(offsets.map(|(all, cut)| format!("{} of {} records", cut - all.start, all.end - all.start)))
+}
+
+/// Returns an available partition's offsets, and the first one that a trim would keep.
+async fn trim_offsets(
+    admin: &Admin,
+    name: &str,
+    partition: u32,
+    to: Start,
+) -> Result<Option<(Range<i64>, i64)>, Failure> {
     let topic = admin.get_topic(name).await?;
     let described = topic.partitions.iter().find(|description| description.partition == partition);
     let Some(offsets) = described.and_then(|description| description.offsets()) else {
@@ -218,8 +239,8 @@ async fn trimmed_records(
             fetched.events.first().map_or(offsets.end, |event| event.offset)
         }
     };
-    let deleted = first_kept.min(offsets.end).max(offsets.start) - offsets.start;
-    Ok(Some(format!("{deleted} of {} records", offsets.end - offsets.start)))
+    let cut = first_kept.min(offsets.end).max(offsets.start);
+    Ok(Some((offsets, cut)))
 }
 
 /// Replaces the default `OVERLOADED` hint, because retrying does not help at a topic or partition

@@ -151,3 +151,27 @@ fn prompt_shows_the_count_and_declining_changes_nothing() {
     on_terminal(&cluster, &alter, "y");
     assert_eq!(described(&cluster)["config"]["retention.ms"], "30");
 }
+
+#[test]
+fn changes_to_a_topic_name_the_queues_and_schedules_that_they_affect() {
+    let cluster = Cluster::start();
+    orders(&cluster, &["-p", "1"], &keyed_lines(10, "placed"));
+    cluster.run_ok(&["queue", "create", "charges", "--topic", "orders", "--order", "key"]);
+    cluster.run_ok(&["consume", "--queue", "charges", "-n", "2"]);
+    assert!(cluster.produce(&["produce", "orders", "--delay", "1h"], b"later\n").status.success());
+    let run = |command: &str| stderr(&cluster.cli(&command.split(' ').collect::<Vec<_>>()));
+    let file = cluster.dir.path().join("grown.yaml");
+    fs::write(&file, "topics: {orders: {partitions: 2}}").unwrap();
+    let planned = stderr(&cluster.cli(&["apply", "--plan", file.to_str().unwrap()]));
+    assert!(planned.contains("out of order"), "{planned}");
+    assert_eq!(run("topic trim orders -p 0 --to 2 --yes"), "");
+    for (command, warnings) in [
+        ("topic trim orders -p 0 --to 5 --yes", &["'charges' loses 3 unfinished messages"][..]),
+        ("topic alter orders --partitions 2", &["'charges' can deliver a key's messages out of"]),
+        ("topic delete charges.dead-letter --yes", &["'charges' loses its dead letters"]),
+        ("topic delete orders --yes", &["'charges' loses", "1 pending schedule will fail"]),
+    ] {
+        let printed = run(command);
+        assert!(warnings.iter().all(|it| printed.contains(it)), "{command}: {printed}");
+    }
+}

@@ -1,6 +1,8 @@
 //! Reports on queues: their counts, workers and unfinished messages. A partition whose leader does
 //! not respond is reported as such, instead of failing the request.
 
+mod warnings;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

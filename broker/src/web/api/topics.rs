@@ -123,6 +123,14 @@ impl From<v1::Partition> for PartitionView {
     }
 }
 
+#[derive(Serialize)]
+struct ChangedTopicView {
+    #[serde(flatten)]
+    topic: TopicView,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
 pub(super) async fn list(
     State(web): State<Arc<Web>>,
     caller: Caller,
@@ -190,6 +198,7 @@ pub(super) async fn change(
         validate_only: false,
     });
     let has_update = partitions.is_some() || !config.is_empty() || replication.is_none();
+    let mut warnings = Vec::new();
     if has_update {
         let request = v1::TopicServiceUpdateRequest {
             name: name.clone(),
@@ -205,6 +214,11 @@ pub(super) async fn change(
         if !may_delete_records {
             check_keeps_records(&update.plan().await?.deletion)?;
         }
+        if let Some(partitions) = partitions
+            && partitions.get() as usize > update.size()?.0
+        {
+            warnings = service.growth_warnings(principal, &name);
+        }
         update.apply().await?;
     }
     if let Some(request) = replication {
@@ -217,7 +231,8 @@ pub(super) async fn change(
     if service.visible_topic(principal, &name).is_none() {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    Ok(Json(TopicView::from(service.get_topic(principal, &name).await?)).into_response())
+    let topic = service.get_topic(principal, &name).await?.into();
+    Ok(Json(ChangedTopicView { topic, warnings }).into_response())
 }
 
 pub(super) async fn delete(

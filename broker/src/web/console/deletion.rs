@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use highwater_proto::dependents::Impact;
+use highwater_proto::schedule::PAGE_MAX;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
@@ -23,6 +26,8 @@ use crate::web::{Web, positions};
 
 /// How many partitions are trimmed at once.
 const CONCURRENCY: usize = 16;
+/// How long the confirmation waits for the topic's schedules.
+const SCHEDULES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// By partition, the offset before which events are deleted.
 type Cuts = BTreeMap<u32, i64>;
@@ -102,11 +107,13 @@ async fn ask(page: &TopicPage<'_>, fields: &Parameters) -> Result<Response, Http
     let lost = count(cuts.iter().map(|(partition, cut)| cut - start(*partition)).sum(), "event");
     let offsets = format_offsets(cuts.clone());
     let unread = unread_by_groups(page, &cuts).await;
+    let affected = page.web.service.trim_warnings(&page.caller.principal, topic, &cuts).await;
     let content = html! {
         (confirm(&Confirmation {
             effect: html! {
                 p { "This deletes " @if is_compacted(page) { "up to " } strong { (lost) } ". They cannot be recovered." }
                 (unread)
+                (warnings(&affected))
             },
             is_destructive: true,
             action: &paths::topic(topic, "/trim"),
@@ -180,6 +187,25 @@ async fn unread_by_groups(page: &TopicPage<'_>, cuts: &Cuts) -> Markup {
     }
 }
 
+/// Renders what a change to a topic does to its queues and schedules.
+pub(super) fn warnings(warnings: &[String]) -> Markup {
+    html! { @for warning in warnings { p { strong { "Warning:" } " " (warning) "." } } }
+}
+
+async fn impact_on_schedules(page: &TopicPage<'_>) -> Option<Impact<'static>> {
+    let request = v1::ScheduleServiceListRequest {
+        topic: page.name().to_owned(),
+        state: v1::ScheduleState::Scheduled.into(),
+        limit: PAGE_MAX,
+        ..Default::default()
+    };
+    let (service, principal) = (&page.web.service, &page.caller.principal);
+    match service.list_schedules(principal, request, None, Some(SCHEDULES_TIMEOUT)).await {
+        Ok(found) => Impact::on_schedules(found.schedules.len(), !found.next_page_token.is_empty()),
+        Err(_) => Some(Impact::Unknown("schedules")),
+    }
+}
+
 pub(super) async fn ask_to_delete(
     State(web): State<Arc<Web>>,
     PathParams(topic): PathParams<String>,
@@ -192,6 +218,8 @@ pub(super) async fn ask_to_delete(
         .iter()
         .filter_map(|it| Some((it.partition, offset_range(it)?.end)));
     let unread = unread_by_groups(&page, &ends.collect()).await;
+    let mut affected = web.service.deletion_warnings(&caller.principal, &topic).await;
+    affected.extend(impact_on_schedules(&page).await.map(|impact| impact.to_string()));
     let totals = page.totals();
     let content = html! {
         (confirm(&Confirmation {
@@ -201,6 +229,7 @@ pub(super) async fn ask_to_delete(
                     ". They cannot be recovered."
                 }
                 (unread)
+                (warnings(&affected))
             },
             is_destructive: true,
             action: &paths::topic(&topic, "/delete"),

@@ -58,6 +58,11 @@ async fn acknowledge(queue: &Queue, messages: &[v1::QueueMessage]) {
     assert!(queue.settle(SettleAction::Acknowledge, messages).await.is_empty());
 }
 
+async fn has_notice(clients: &Clients, text: &str) -> bool {
+    let health = clients.cluster().check_health(v1::CheckHealthRequest::default()).await.unwrap();
+    health.get_ref().notices.iter().any(|it| it.contains(QUEUE) && it.contains(text))
+}
+
 fn offsets(messages: &[v1::QueueMessage]) -> Vec<i64> {
     messages.iter().map(|message| message.receipt.unwrap().offset).collect()
 }
@@ -81,6 +86,7 @@ async fn compacted_messages_expire_under_the_topics_retention() {
     let topic =
         [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     let (_broker, clients, queue) = start(&topic, &[]).await;
+    assert!(has_notice(&clients, "--retention hold").await);
     for keys in [["a", "b", "c"], ["a", "c", "a"]] {
         publish(&clients, keys.map(|key| (key.to_owned(), "value".to_owned()))).await;
     }
@@ -230,12 +236,14 @@ async fn a_message_is_stuck_while_no_topic_accepts_its_dead_letter() {
     queue.until_counts(|counts| counts.stuck == 1).await;
     let stuck = queue.list_stuck(None, 0).await.unwrap().messages.remove(0);
     assert!(stuck.reason.starts_with(FAILURE) && stuck.reason.contains(DEAD_LETTERS), "{stuck:?}");
+    until("the notice", || has_notice(&clients, "1 stuck")).await;
 
     clients.create_topic(DEAD_LETTERS, 1).await;
     queue.retry(v1::QueueSelection { all_stuck: true, ..Default::default() }).await.unwrap();
     queue.settle(SettleAction::Reject, &queue.take(1).await).await;
     queue.until_counts(|counts| counts.dead_lettered == 2).await;
     assert_eq!(values(&first_page(&clients, DEAD_LETTERS).await.records), ["after"]);
+    assert!(!has_notice(&clients, "stuck").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

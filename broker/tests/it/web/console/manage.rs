@@ -229,3 +229,25 @@ async fn links_and_redirects_get_the_prefix_of_a_proxy() {
     let created = site.send_request("POST", "/topics", prefix, "name=payments").await;
     assert_eq!(created.header("location"), Some("/hw/topics/payments"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_to_a_topic_name_its_queues_and_schedules() {
+    let site = WebBroker::start_with(|config| config.schedules.partitions = 1).await;
+    let clients = site.broker.clients();
+    clients.create_topic("orders", 1).await;
+    let queue = crate::queues::client::Queue::new(&clients);
+    queue.create(&[("order", "key")]).await.unwrap();
+    clients.publish("orders", 0, &["a", "b", "c"]).await;
+    queue.settle(v1::SettleAction::Acknowledge, &queue.take(1).await).await;
+    site.send_request("POST", "/v1/topics/orders/events?delay=1h", "", "later").await;
+    let grow = serde_json::json!({ "partitions": 2 });
+    for (page, warning) in [
+        (site.question("/topics/orders/trim", "before=2").await, "loses 1 unfinished message."),
+        (site.page("/topics/orders/delete").await, "loses 2 unfinished messages"),
+        (site.page("/topics/orders/delete").await, "1 pending schedule will fail"),
+        (site.question("/topics/orders/partitions", "partitions=2").await, "out of order"),
+        (site.send_json("PATCH", "/v1/topics/orders", &grow).await.body, "out of order"),
+    ] {
+        assert!(page.contains(warning), "{warning} is not in {page}");
+    }
+}

@@ -1158,6 +1158,9 @@ pub struct ScheduleRecord {
     /// The user who created or last replaced it; empty if that is unknown.
     #[prost(string, tag = "6")]
     pub user: ::prost::alloc::string::String,
+    /// The fingerprints of those `request_ids` that have one.
+    #[prost(btree_map = "fixed64, fixed32", tag = "7")]
+    pub fingerprints: ::prost::alloc::collections::BTreeMap<u64, u32>,
 }
 /// The relay's producer. Its key is the byte 2.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1240,6 +1243,9 @@ pub struct CreateSchedules {
     /// The caller's name; empty if it has no credentials.
     #[prost(string, tag = "4")]
     pub user: ::prost::alloc::string::String,
+    /// A hash of the client's whole request. Absent from older nodes, and without a client's request ID.
+    #[prost(fixed32, optional, tag = "5")]
+    pub fingerprint: ::core::option::Option<u32>,
 }
 /// Requests one partition's share of a page.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7613,6 +7619,9 @@ pub struct ReplicaCheckpoint {
     /// producer id, base offset, entry index, term and append time (8 bytes each), and record count.
     #[prost(bytes = "bytes", tag = "26")]
     pub keyed_batches: ::prost::bytes::Bytes,
+    /// The fingerprint of each of `keyed_batches`, or 0 if it has none. Empty in older releases.
+    #[prost(fixed32, repeated, tag = "27")]
+    pub keyed_fingerprints: ::prost::alloc::vec::Vec<u32>,
 }
 /// The compacted part of a partition: immutable segment files, with gaps in indexes and offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -8252,7 +8252,7 @@ pub struct PublishConditions {
     #[prost(message, optional, tag = "2")]
     pub fence: ::core::option::Option<FenceClaim>,
     /// Identifies the batch among the partition's last 50,000 keyed batches; 1 to 255 bytes. A repeat
-    /// is acknowledged as a duplicate, or fails with ID_REUSED if its record count differs. The key
+    /// is acknowledged as a duplicate, or fails with ID_REUSED if its records differ. The key
     /// replaces the batch's producer id, so the batch consumes no sequence number.
     #[prost(string, optional, tag = "3")]
     pub idempotency_key: ::core::option::Option<::prost::alloc::string::String>,
@@ -12565,7 +12565,8 @@ pub struct ScheduleServiceCreateRequest {
     #[prost(message, repeated, tag = "2")]
     pub schedules: ::prost::alloc::vec::Vec<NewSchedule>,
     /// A random number that stays the same when the request is retried. A retry then changes nothing,
-    /// up to 5 minutes after the schedule was published or cancelled. 0 means none.
+    /// up to 5 minutes after the schedule was published or cancelled. If its schedules differ, it fails
+    /// with ID_REUSED. 0 means none.
     #[prost(fixed64, tag = "3")]
     pub request_id: u64,
 }
@@ -12768,8 +12769,8 @@ pub mod schedule_service_client {
             self
         }
         /// Stores records durably. Each is published exactly once, and not before its time. Fails with
-        /// BEYOND_HORIZON for a time more than 365 days ahead, and with TOO_LATE for an ID that is being
-        /// published. An invalid record rejects the whole request. After any other error, some schedules
+        /// BEYOND_HORIZON for a time more than 365 days ahead, and with TOO_LATE for an ID that is due in
+        /// under 500 ms. An invalid record rejects the whole request. After any other error, some schedules
         /// may have been stored, unless all IDs have the same text before a `~`.
         pub async fn create(
             &mut self,
@@ -12862,8 +12863,8 @@ pub mod schedule_service_server {
     #[async_trait]
     pub trait ScheduleService: std::marker::Send + std::marker::Sync + 'static {
         /// Stores records durably. Each is published exactly once, and not before its time. Fails with
-        /// BEYOND_HORIZON for a time more than 365 days ahead, and with TOO_LATE for an ID that is being
-        /// published. An invalid record rejects the whole request. After any other error, some schedules
+        /// BEYOND_HORIZON for a time more than 365 days ahead, and with TOO_LATE for an ID that is due in
+        /// under 500 ms. An invalid record rejects the whole request. After any other error, some schedules
         /// may have been stored, unless all IDs have the same text before a `~`.
         async fn create(
             &self,

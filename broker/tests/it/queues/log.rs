@@ -190,7 +190,7 @@ async fn state_survives_a_restart_after_acknowledged_segments_were_deleted() {
     soon("readiness", broker.wait_ready()).await;
     let queue = Queue::new(&Clients::connect(broker.client_addr()));
     queue
-        .until_counts(|it| (it.acknowledged, it.stuck, it.ready, it.expired) == (2, 1, 2, 0))
+        .until_counts(|it| (it.acknowledged, it.stuck, it.ready, it.in_flight) == (2, 1, 1, 1))
         .await;
     acknowledge(&queue, &messages[3..]).await;
     assert_eq!(delivered(&queue.take(1).await), ["retried 2"]);

@@ -130,3 +130,14 @@ async fn invalid_requests_end_the_stream() {
     queue.delete().await.unwrap();
     assert_eq!(reason(&queue.work(1).await.unwrap_err()), "UNKNOWN_QUEUE");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_without_a_stream_is_listed_while_it_waits() {
+    let (_broker, _, queue) = super::start(1, &[]).await;
+    let workers = async || queue.get().await.unwrap().workers.len();
+    tokio::select! {
+        received = queue.receive(1, 60_000) => panic!("the request ended: {received:?}"),
+        () = until("the worker", || async { workers().await == 1 }) => {}
+    }
+    until("its departure", || async { workers().await == 0 }).await;
+}

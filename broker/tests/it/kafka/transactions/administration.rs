@@ -1,5 +1,6 @@
 //! The APIs of `kafka-transactions`: describing, listing and aborting.
 
+use highwater_proto::v1::SettleAction;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
@@ -7,6 +8,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
 
 use super::reader::*;
 use super::*;
+use crate::queues::client::{DEAD_LETTERS, Queue};
 
 const INVALID_REGULAR_EXPRESSION: i16 = 128;
 
@@ -145,5 +147,21 @@ async fn abort_marker_for_one_partition_aborts_the_whole_transaction() {
             assert_eq!(client.ends(partition).await, (2, 2));
             assert_eq!(client.committed(partition).await, NO_VALUES);
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letter_topic_forgets_the_producers_of_deleted_queues() {
+    let (broker, client) = start_node().await;
+    broker.clients().publish(TOPIC, 0, &["job"]).await;
+    let (queue, mut request) = (Queue::new(&broker.clients()), producers_request(0));
+    request.topics[0].name = topic_name(DEAD_LETTERS);
+    for _ in 0..2 {
+        queue.create(&[]).await.unwrap();
+        queue.settle(SettleAction::Reject, &queue.take(1).await).await;
+        queue.until_counts(|counts| counts.dead_lettered == 1).await;
+        let described = client.expect(0, &request, OK).await;
+        assert_eq!(described.topics[0].partitions[0].active_producers.len(), 1);
+        queue.delete().await.unwrap();
     }
 }

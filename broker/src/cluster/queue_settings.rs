@@ -48,9 +48,9 @@ pub(crate) enum OnFailure {
 pub(crate) enum QueueRetention {
     /// Not at all: unfinished messages expire.
     Topic,
-    /// Unfinished messages are kept for up to twice the topic's retention.
+    /// Unfinished messages are not compacted, and kept for up to twice the topic's retention.
     Hold,
-    /// Segments are deleted once all queues have passed them.
+    /// Unfinished messages are kept. Segments are deleted once all queues have passed them.
     Acknowledged,
 }
 

@@ -225,10 +225,22 @@ impl Metadata {
         if let Some(view) = self.cached(topic) {
             return Ok(self.refresh_if_stale(connections, topic, view).await);
         }
+        self.refresh_until(connections, config, topic, 0, deadline).await
+    }
+
+    /// Retries [`Self::refresh`] until `deadline`, without falling back to the cache.
+    pub(crate) async fn refresh_until(
+        &self,
+        connections: &Connections,
+        config: &ClientConfig,
+        topic: &str,
+        seen: u64,
+        deadline: Instant,
+    ) -> Result<Arc<TopicView>, Refusal> {
         let started = self.env.now();
         let mut failures = 0;
         loop {
-            let refusal = match self.refresh(connections, topic, 0).await {
+            let refusal = match self.refresh(connections, topic, seen).await {
                 Ok(view) => return Ok(view),
                 Err(refusal) => refusal,
             };

@@ -156,7 +156,9 @@ impl Driver {
     fn tick(&mut self) -> Option<Instant> {
         self.active.extend(self.shared.take_dirty());
         let now = self.shared.client.shared.env.now();
-        if self.partitions.is_empty() {
+        // A sender's lookup may have found partitions that the driver does not know yet.
+        let is_unknown = |number: &u32| *number as usize >= self.partitions.len();
+        if self.partitions.is_empty() || self.active.last().is_some_and(is_unknown) {
             let metadata = &self.shared.client.shared.metadata;
             let cached = metadata.cached(&self.shared.settings.topic);
             match cached {

@@ -12,7 +12,7 @@ use super::conditional::Conditions;
 use super::held_records::{HeldRecord, HeldRecords};
 use super::incarnations::Incarnations;
 use super::settings::Settings;
-use super::shared::whole_batches::batch_partition;
+use super::shared::{find_added_partition, whole_batches::batch_partition};
 use crate::client::Client;
 use crate::error::SendError;
 use crate::metadata::TopicView;
@@ -101,7 +101,10 @@ impl HeldOutput {
                     topic::find(&self.client, &settings.topic, settings.topic_wait, deadline).await;
                 let view =
                     found.map_err(|error| SendError::Unroutable(error.into_not_written()))?;
-                self.check(settings, &view, records)?
+                let added =
+                    find_added_partition(&self.client, settings, view.leaders.len(), records)
+                        .await?;
+                self.check(settings, &added.unwrap_or(view), records)?
             }
         };
         self.push(producer, records, partition)

@@ -366,7 +366,8 @@ impl Producer {
     /// Queues an event without waiting.
     ///
     /// Fails with [`SendError::Full`] while `unacked_bytes_max` is reached, and until the topic
-    /// lookup, which the first call starts, has finished.
+    /// lookup, which the first call starts, has finished. A partition that was just added fails
+    /// with `UNKNOWN_PARTITION` until the next lookup.
     pub fn try_send(&self, record: impl Into<Record>) -> Result<Ticket, SendError> {
         let mut record = record.into();
         let span = PublishSpan::begin(self.topic(), &mut record);

@@ -160,6 +160,17 @@ impl Shared {
         Ok(())
     }
 
+    /// Looks the topic up again if a record names a partition that this producer does not know.
+    async fn ensure_partitions(&self, records: &[Record]) -> Result<(), SendError> {
+        let known = self.queues.read().len();
+        if let Some(view) =
+            find_added_partition(&self.client, &self.settings, known, records).await?
+        {
+            self.apply_metadata(&view);
+        }
+        Ok(())
+    }
+
     /// Returns an event's cost in bytes. It is capped at the whole budget, so that a larger event
     /// can still be admitted alone.
     pub(crate) fn cost_of(&self, record: &Record) -> usize {
@@ -229,6 +240,7 @@ impl Shared {
         let cost = self.cost_of(record);
         match self.try_reserve(cost).and_then(|()| self.admit(record, cost)) {
             Err(SendError::Full) => None,
+            Err(error) if error.reason() == reason::UNKNOWN_PARTITION => None,
             admitted => Some(admitted),
         }
     }
@@ -236,6 +248,7 @@ impl Shared {
     /// Waits for the topic's metadata and for room in the budget, and admits an event.
     pub(crate) async fn admit_when_ready(&self, record: &Record) -> Result<Ticket, SendError> {
         self.ensure_metadata().await?;
+        self.ensure_partitions(std::slice::from_ref(record)).await?;
         if record.payload_bytes() > self.record_bytes_max.load(Ordering::Relaxed) {
             self.refresh_size_limit().await;
         }
@@ -262,9 +275,11 @@ impl Shared {
             return Err(SendError::Full);
         }
         let partition = self.partition_of(record, count);
-        let queue = queues.get(partition as usize);
-        let queue =
-            queue.ok_or_else(|| no_such_partition(&self.settings.topic, partition, count))?;
+        let Some(queue) = queues.get(partition as usize) else {
+            // The partition may have been added, and an idle producer would never find it.
+            self.request_lookup();
+            return Err(no_such_partition(&self.settings.topic, partition, count));
+        };
         let record_bytes_max = self.record_bytes_max.load(Ordering::Relaxed);
         let bytes = record.payload_bytes();
         if bytes > record_bytes_max {
@@ -499,6 +514,26 @@ impl Shared {
         let budget = self.settings.unacked_bytes_max.clamp(1, Semaphore::MAX_PERMITS);
         budget.saturating_sub(self.budget.available_permits())
     }
+}
+
+/// Returns the topic's current metadata if a record names a partition beyond the `known` ones.
+pub(super) async fn find_added_partition(
+    client: &Client,
+    settings: &Settings,
+    known: usize,
+    records: &[Record],
+) -> Result<Option<Arc<TopicView>>, SendError> {
+    let highest = records.iter().filter_map(|it| it.partition.or(settings.partition)).max();
+    let Some(partition) = highest.filter(|it| *it as usize >= known) else { return Ok(None) };
+    let (shared, topic) = (&client.shared, &settings.topic);
+    let seen = match shared.metadata.cached(topic) {
+        Some(view) if partition < view.partitions() => return Ok(Some(view)),
+        cached => cached.map_or(0, |view| view.generation),
+    };
+    let deadline = shared.env.now() + settings.delivery_timeout;
+    let found =
+        shared.metadata.refresh_until(&shared.connections, &shared.config, topic, seen, deadline);
+    found.await.map(Some).map_err(|refusal| SendError::Unroutable(refusal.into_not_written()))
 }
 
 /// Returns the error for an event whose partition is not among the topic's `count` partitions.

@@ -502,3 +502,32 @@ async fn random_faults_keep_events_once_and_in_order() {
         soon(soak(seed)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_producer_sends_to_a_partition_that_was_just_added() {
+    let broker = highwater_testing::Broker::start().await;
+    broker.create_topic("orders", 1).await;
+    let client = broker.client().await;
+    let (producer, transactional) =
+        (client.producer("orders").build(), client.transaction("t").build());
+    let added = async |partition| {
+        client.admin().add_partitions("orders", partition + 1).await.unwrap();
+        Record::new("event").with_partition(partition)
+    };
+    // In the second round, each kind of writer already has metadata.
+    for first in [1, 5] {
+        producer.send(added(first).await).await.unwrap().await.unwrap();
+        producer.send_together([added(first + 1).await]).await.unwrap();
+        let transaction = transactional.begin().await.unwrap();
+        transaction.send("orders", added(first + 2).await).await.unwrap();
+        transaction.commit().await.unwrap();
+        let record = added(first + 3).await;
+        highwater_testing::until("the lookup", async || producer.try_send(record.clone()).is_ok())
+            .await;
+        producer.flush().await.unwrap();
+    }
+    highwater_testing::until("an event in each added partition", async || {
+        broker.records("orders").await.iter().map(|event| event.partition).eq(1..=8)
+    })
+    .await;
+}

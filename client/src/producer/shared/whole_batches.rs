@@ -40,6 +40,7 @@ impl Shared {
             return Err(SendError::InvalidRecord { source: Arc::new(BatchError::Empty) });
         };
         self.ensure_open().await?;
+        self.ensure_partitions(records).await?;
         if bytes > self.record_bytes_max.load(Ordering::Relaxed) {
             self.refresh_size_limit().await;
         }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -13,9 +14,9 @@ use futures::StreamExt;
 use highwater_proto::isolation::Isolation;
 use highwater_proto::v1;
 use prost::Message;
+use tokio::time::{sleep_until, timeout_at};
 
 use crate::admin::Admin;
-use crate::error::AdminError;
 use crate::record::Event;
 use crate::types::{FetchOptions, Start};
 
@@ -23,6 +24,8 @@ use crate::types::{FetchOptions, Start};
 const PREFIX: &str = "highwater-finished-1:";
 /// The most bytes of run lengths with which the metadata stays within the brokers' 4 KiB.
 const RUN_BYTES_MAX: usize = 3_000;
+/// How long new partitions wait for the list of their finished events.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most anchors that are fetched concurrently.
 const CONCURRENT_FETCHES_MAX: usize = 16;
 
@@ -83,11 +86,12 @@ impl FinishedOffsets {
         format!("{PREFIX}{}", STANDARD_NO_PAD.encode(stored.encode_to_vec()))
     }
 
-    /// Returns `None` unless `metadata` is a list that was written with the offset `committed`.
+    /// Returns `None` unless `metadata` is a list that was written with the offset `committed`, or
+    /// with an earlier one that retention has overtaken.
     fn decode(metadata: &str, committed: i64) -> Option<Self> {
         let bytes = STANDARD_NO_PAD.decode(metadata.strip_prefix(PREFIX)?).ok()?;
-        let stored = Stored::decode(&*bytes).ok().filter(|stored| stored.committed == committed)?;
-        let (mut ranges, mut end) = (Vec::new(), committed);
+        let stored = Stored::decode(&*bytes).ok().filter(|stored| stored.committed <= committed)?;
+        let (mut ranges, mut end) = (Vec::new(), stored.committed);
         for [unfinished, finished] in stored.runs.as_chunks().0 {
             let start = end.checked_add_unsigned(*unfinished)?;
             end = start.checked_add_unsigned(*finished)?;
@@ -106,9 +110,14 @@ pub(super) async fn load(
     admin: &Admin,
     group: &str,
     partitions: &[v1::AssignedPartition],
-) -> Result<FinishedByPartition, AdminError> {
+) -> FinishedByPartition {
+    let deadline = admin.client.shared.env.now() + LOAD_TIMEOUT;
+    let Ok(Ok(committed)) = timeout_at(deadline, admin.committed_offsets(group)).await else {
+        tracing::warn!(group, "cannot load which events are finished; some may repeat");
+        return FinishedByPartition::new();
+    };
     let mut listed = FinishedByPartition::new();
-    for stored in admin.committed_offsets(group).await? {
+    for stored in committed {
         listed.extend(
             FinishedOffsets::decode(&stored.metadata, stored.offset)
                 .map(|finished| ((stored.topic, stored.partition), finished)),
@@ -123,7 +132,7 @@ pub(super) async fn load(
         });
     }
     let checked = futures::stream::iter(checks).buffer_unordered(CONCURRENT_FETCHES_MAX);
-    Ok(checked.filter_map(std::future::ready).collect().await)
+    checked.take_until(sleep_until(deadline)).filter_map(std::future::ready).collect().await
 }
 
 async fn has_anchor(admin: &Admin, topic: &str, partition: u32, anchor: Anchor) -> bool {
@@ -142,9 +151,10 @@ mod tests {
     }
 
     #[test]
-    fn list_is_valid_only_with_its_offset_and_up_to_its_anchor() {
+    fn list_is_valid_only_from_its_offset_and_up_to_its_anchor() {
         let list = finished(vec![11..14, 20..900], 899);
         assert_eq!(FinishedOffsets::decode(&list.encode(10), 10), Some(list.clone()));
+        assert_eq!(FinishedOffsets::decode(&list.encode(10), 500), Some(list.clone()));
         assert_eq!(FinishedOffsets::decode(&list.encode(10), 0), None);
         assert_eq!(FinishedOffsets::decode(&finished(list.ranges, 898).encode(10), 10), None);
         for foreign in ["", "host-1", "highwater-finished-1:?", "highwater-finished-1:////"] {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::StreamExt;
 use highwater_proto::v1;
 
 use crate::consumer::ConsumerBuilder;
@@ -33,10 +34,15 @@ impl FirstOffsets {
         let missing: BTreeSet<u32> =
             (0..topic.partitions()).filter(|number| !offsets.contains_key(number)).collect();
         if !missing.is_empty() {
-            let mut probe = consumer.clone().partitions(missing).credit_bytes(1);
+            let mut probe = consumer.clone().partitions(missing.clone()).credit_bytes(1);
             probe.settings.group = None;
             probe.settings.starts.clear();
-            offsets.extend(probe.subscribe().await?.positions());
+            let mut events = probe.subscribe().await?;
+            offsets.extend(events.positions());
+            if missing.iter().any(|number| !offsets.contains_key(number)) {
+                // That partition has ended instead, and the stream has its error.
+                while events.next().await.transpose()?.is_some() {}
+            }
         }
         Ok(Self { topic_id: topic.id.clone(), offsets })
     }

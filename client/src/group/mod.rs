@@ -11,6 +11,7 @@ mod join;
 mod listing;
 mod membership;
 mod pending;
+mod refused_topics;
 mod session;
 mod share_config;
 mod tracker;

@@ -6,6 +6,7 @@
 //! start.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use tonic::{Code, Streaming};
 
 use super::finished::{self, FinishedByPartition};
 use super::membership::{Membership, Offsets};
+use super::refused_topics;
 use crate::client::Client;
 use crate::config::Backoff;
 use crate::connections::{StreamSlot, Traffic, group_service};
@@ -38,8 +40,6 @@ const REPORT_LOST_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a closing session waits for the coordinator to confirm its last commit and its
 /// departure.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long new partitions wait for the list of their finished events.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A group member's settings.
 #[derive(Clone, Debug)]
@@ -113,6 +113,8 @@ pub(super) struct Session {
     /// One for each topic. The first receives the errors of the whole member.
     memberships: Vec<Arc<Membership>>,
     session_commands: mpsc::UnboundedReceiver<SessionCommand>,
+    /// The topics that the member joins without.
+    refused_topics: Vec<String>,
     /// The coordinator's address, according to the last hint.
     hint: Option<Arc<str>>,
     lease_expires_at: Instant,
@@ -166,6 +168,7 @@ impl Session {
             settings,
             memberships,
             session_commands,
+            refused_topics: Vec::new(),
             hint: None,
             lease_expires_at,
             has_lease: false,
@@ -207,6 +210,7 @@ impl Session {
             if !self.should_continue_after(&error) {
                 break;
             }
+            self.find_refused_topics(&error).await;
             let now = self.client.shared.env.now();
             if !self.has_lease
                 && self
@@ -224,6 +228,22 @@ impl Session {
         self.has_ended = true;
         self.for_each_topic(Membership::drop_all_partitions);
         self.for_each_topic(Membership::end);
+    }
+
+    /// Decides which topics the next join leaves out, if `error` may be due to some of them.
+    async fn find_refused_topics(&mut self, error: &Refusal) {
+        let topics = self.memberships.len();
+        if !self.has_joined || topics == 1 || !refused_topics::is_about_a_topic(error.reason()) {
+            return;
+        }
+        let timeout = self.client.shared.env.now() + refused_topics::CHECK_INTERVAL;
+        let deadline = if self.has_lease { timeout.min(self.lease_expires_at) } else { timeout };
+        let refused = refused_topics::find(&self.client, self.topics().collect(), deadline).await;
+        self.refused_topics = if refused.len() < topics { refused } else { Vec::new() };
+    }
+
+    fn topics(&self) -> impl Iterator<Item = String> {
+        self.memberships.iter().map(|membership| membership.topic().to_owned())
     }
 
     fn for_each_topic(&self, action: fn(&Membership)) {
@@ -361,7 +381,7 @@ impl Session {
             group: self.settings.group.clone(),
             member_id: self.settings.member_id.clone(),
             static_id: self.settings.static_id.clone(),
-            topics: self.memberships.iter().map(|it| it.topic().to_owned()).collect(),
+            topics: self.topics().filter(|topic| !self.refused_topics.contains(topic)).collect(),
             session_timeout_ms: millis(self.settings.session_timeout),
             progress_timeout_ms: millis(self.settings.progress_timeout),
             returns: self.has_joined,
@@ -405,6 +425,8 @@ impl Session {
         let mut heartbeat_at = self.client.shared.env.now();
         let mut commit_at: Option<Instant> = None;
         let changed = Arc::clone(&self.memberships[0].changed);
+        let mut topic_returned =
+            pin!(refused_topics::wait_for_any(self.client.clone(), self.refused_topics.clone()));
         let mut loading: Option<LoadingAssignment> = None;
         loop {
             let now = self.client.shared.env.now();
@@ -437,6 +459,11 @@ impl Session {
                 Some((assigned, mut finished)) = OptionFuture::from(loading.as_mut()) => {
                     loading = None;
                     self.memberships.iter().for_each(|it| it.take_over(&assigned, &mut finished));
+                }
+                () = &mut topic_returned => {
+                    self.refused_topics.clear();
+                    let rejoining = Refusal::connection("rejoining with a topic that was left out");
+                    return StreamEnd::Lost(self.fail_pending_commits(rejoining));
                 }
                 () = changed.notified() => {
                     let at = self.client.shared.env.now() + self.settings.commit_interval;
@@ -515,23 +542,14 @@ impl Session {
         stream: &JoinStream,
         assigned: Vec<v1::AssignedPartition>,
     ) -> Option<LoadingAssignment> {
-        let (mut ready, mut to_load, mut foreign) = (Vec::new(), Vec::new(), Vec::new());
-        let mut has_first_offsets = false;
-        for assigned in assigned {
-            match self.memberships.iter().find(|it| it.topic() == assigned.topic) {
-                Some(topic) if topic.must_load_finished(&assigned) => to_load.push(assigned),
-                Some(topic) => {
-                    has_first_offsets |= topic.first_offset(&assigned).is_some();
-                    ready.push(assigned);
-                }
-                // Inherited from a process that read other topics under the same static id.
-                None => {
-                    let v1::AssignedPartition { topic, partition, epoch, .. } = assigned;
-                    foreign.push(v1::OwnedPartition { topic, partition, epoch });
-                }
-            }
-        }
-        stream.release(foreign);
+        let of = |it: &v1::AssignedPartition| {
+            self.memberships.iter().find(|membership| membership.topic() == it.topic)
+        };
+        let has_first_offsets =
+            assigned.iter().any(|it| of(it).is_some_and(|topic| topic.first_offset(it).is_some()));
+        let (to_load, mut ready): (Vec<_>, Vec<_>) = assigned
+            .into_iter()
+            .partition(|it| of(it).is_some_and(|topic| topic.must_load_finished(it)));
         self.memberships.iter().for_each(|membership| membership.apply_assignment(&ready));
         if has_first_offsets {
             self.commit(stream);
@@ -542,12 +560,7 @@ impl Session {
         }
         let (admin, group) = (self.client.admin(), self.settings.group.clone());
         Some(Box::pin(async move {
-            let loading = finished::load(&admin, &group, &to_load);
-            let loaded = tokio::time::timeout(LOAD_TIMEOUT, loading).await;
-            let finished = loaded.ok().and_then(Result::ok).unwrap_or_else(|| {
-                tracing::warn!(group, "cannot load which events are finished; some may repeat");
-                FinishedByPartition::new()
-            });
+            let finished = finished::load(&admin, &group, &to_load).await;
             ready.extend(to_load);
             (ready, finished)
         }))

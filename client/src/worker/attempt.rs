@@ -61,8 +61,12 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         let unhandled = self.runner.unhandled_outcome(event);
         if let Some(outcome) = self.unless_leaving(delivery, unhandled).await? {
             history.attempts += 1;
-            history.backoff_steps += 1;
+            // Only a deployment can help, so wait as long as the policy allows.
+            history.backoff_steps = u32::MAX / 2;
             return Some((outcome, true));
+        }
+        if let Some((ledger, claim)) = self.ledger.as_ref().zip(delivery.claim()) {
+            self.unless_leaving(delivery, ledger.wait_for_room_for(claim)).await?;
         }
         let admitted = self.runner.admit(history.last_counted_at.is_some());
         let (permit, slot) = self.unless_leaving(delivery, admitted).await?;

@@ -8,6 +8,7 @@
 //! their key or for a retry count only towards its memory limits, so they keep no handler idle.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::attempt::Attempts;
 use super::attribution::FailureAttribution;
@@ -28,6 +29,8 @@ use crate::tasks::Task;
 /// The number and size of the events in progress at which the worker stops reading.
 const HELD_EVENTS_MAX: usize = 10_000;
 const HELD_BYTES_MAX: usize = 64 << 20;
+/// How long a revocation waits for an event to be stored in the inbox or as a dead letter.
+const STORE_GRACE: Duration = Duration::from_secs(5);
 
 /// The state that the tasks of a consumer group's worker share.
 pub(super) struct KeyedExecutor<S> {
@@ -189,7 +192,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             };
             let delay = match outcome {
                 Outcome::Done => {
-                    self.runner.remember(id.as_ref()).await;
+                    store(delivery, self.runner.remember(id.as_ref())).await?;
                     return Some(history.finish(Disposition::Done, event));
                 }
                 Outcome::Skip => return Some(history.finish(Disposition::Skipped, event)),
@@ -218,8 +221,8 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             *runnable = None;
             self.unless_leaving(delivery, self.runner.wait(tokio::time::sleep(delay))).await?;
         };
-        let letter = self.dead_letter(event, &dead_letter_reason, history.attempts).await;
-        letter.map_err(|error| self.runner.fail(error)).ok()
+        let letter = self.dead_letter(event, &dead_letter_reason, history.attempts);
+        store(delivery, letter).await?.map_err(|error| self.runner.fail(error)).ok()
     }
 
     /// Publishes a dead letter, retrying until it succeeds or fails permanently. An exactly-once
@@ -260,5 +263,19 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     pub(super) fn dead_letter_error(&self, event: &Event, error: SendError) -> WorkerError {
         let topic = self.dead_letter_producer.topic().to_owned();
         WorkerError::NotBuried { topic, at: location_of(event), error: Box::new(error) }
+    }
+}
+
+/// Awaits the storing of an event's result, which is retried without limit, unless it keeps a
+/// revoked partition from moving.
+async fn store<F: Future>(delivery: &Delivery, storing: F) -> Option<F::Output> {
+    let overdue = async {
+        delivery.revoked().await;
+        tokio::time::sleep(STORE_GRACE).await;
+    };
+    tokio::select! {
+        biased;
+        output = storing => Some(output),
+        () = overdue => None,
     }
 }

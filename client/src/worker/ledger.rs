@@ -211,6 +211,17 @@ impl Ledger {
         self.wait_for(|state| state.bytes < HELD_BYTES_MAX).await;
     }
 
+    /// Waits until there is room for an event's output. The first event of a partition never waits,
+    /// because the others cannot be committed without it.
+    pub(super) async fn wait_for_room_for(&self, claim: &Claim) {
+        self.wait_for(|state| {
+            let first = || state.queues.get(&claim.ownership())?.front();
+            state.bytes < HELD_BYTES_MAX
+                || first().is_none_or(|it| it.claim.offset() == claim.offset())
+        })
+        .await;
+    }
+
     /// Waits until an event is ready to commit.
     pub(super) async fn wait_for_ready(&self) {
         self.wait_for(State::has_ready).await;
@@ -221,7 +232,7 @@ impl Ledger {
         self.wait_for(|state| state.is_closed || !state.has_ready()).await;
     }
 
-    async fn wait_for(&self, condition: fn(&State) -> bool) {
+    async fn wait_for(&self, condition: impl Fn(&State) -> bool) {
         // The sender lives as long as `self`.
         _ = self.0.subscribe().wait_for(condition).await;
     }

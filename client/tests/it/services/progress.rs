@@ -128,18 +128,6 @@ async fn events_that_always_fail_do_not_keep_the_breaker_open_for_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn static_member_releases_the_topics_that_it_no_longer_reads() {
-    let (broker, client) = one_broker(1).await;
-    broker.create_topic("other", 1).await;
-    let done = Arc::default();
-    let pod = || worker(&client, &done).topic(TOPIC).membership(|it| it.static_id("pod-0"));
-    start(pod().topic("other")).await.shutdown(HOUR).await.unwrap();
-    let _workers = (start(pod()).await, start(worker(&client, &done).topic("other")).await);
-    publish(&client, "other", "good", 1).await;
-    until("the job", async || count(&done, "good") == 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn latest_position_is_committed_when_a_member_has_joined() {
     let (_broker, client) = one_broker(3).await;
     publish(&client, TOPIC, "old", 10).await;
@@ -194,4 +182,19 @@ async fn full_group_is_reported_with_its_limit() {
     let error = join().await.unwrap_err();
     assert_eq!(error.reason(), reason::OVERLOADED);
     assert!(error.to_string().contains("groups.members"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_rejoins_without_a_deleted_topic_until_it_returns() {
+    let (broker, client) = one_broker(1).await;
+    broker.create_topic("other", 1).await;
+    let worker = start(worker(&client, &Arc::default()).topic(TOPIC).topic("other")).await;
+    client.admin().delete_topic("other").await.unwrap();
+    broker.restart().await;
+    publish(&client, TOPIC, "good", 1).await;
+    let offsets = async || client.admin().group_offsets("billing").await.unwrap();
+    until("the commit", async || offsets().await.iter().any(|it| it.offset == 1)).await;
+    broker.create_topic("other", 1).await;
+    publish(&broker.client().await, "other", "good", 1).await;
+    until("the new topic", async || worker.stats().done == 2).await;
 }

@@ -197,8 +197,7 @@ fn entry_from_wire(wire: RaftEntry) -> Result<Entry, InvalidMessage> {
         decode_claim(entry.index, &entry.data)
             .map_err(|error| InvalidMessage(error.to_string()))?;
     } else if parsed.meta.kind == EntryKind::RetireRelays as u8 {
-        super::queue_relays::decode_retired(entry.index, &entry.data)
-            .map_err(|error| InvalidMessage(error.to_string()))?;
+        super::queue_relays::decode_retired(&entry.data).map_err(InvalidMessage)?;
     } else if parsed.meta.kind == EntryKind::Queues as u8 {
         super::queues::decode_entry(entry.index, &entry.data)
             .map_err(|error| InvalidMessage(error.to_string()))?;

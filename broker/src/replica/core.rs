@@ -76,7 +76,7 @@ pub(crate) use proposal::{Conditions, FirstSequence, Proposal, ProposalBody};
 pub(crate) use quiesce::WakeTimer;
 pub(crate) use state::STATE_BYTES_MAX;
 pub(crate) use transactions::UnstableTransaction;
-pub(crate) use view::ReplicaView;
+pub(crate) use view::{QueueFloors, ReplicaView};
 pub use waiters::Appended;
 pub(crate) use waiters::{ClaimedFence, CoreResponse};
 

@@ -9,11 +9,10 @@ use highwater_storage::{StagedCompaction, StorageError, SyncPoint};
 use raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
-use super::core::{CoreResponse, DurableDiscard, ProposalBody};
+use super::core::{CoreResponse, DurableDiscard, ProposalBody, QueueFloors};
 use super::marker::ProducerDescription;
 use super::members::GroupProgress;
 use super::options::PartitionSettings;
-use super::queue_holds::QueueFloors;
 use super::queue_relays::RelayOwner;
 use super::queues::QueueStates;
 use super::sync_pacer::SyncUrgency;

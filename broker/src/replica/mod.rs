@@ -69,6 +69,7 @@ mod queues;
 mod raft_log;
 mod reclaim;
 mod recovery;
+mod relay_handle;
 mod retention;
 mod retention_preview;
 mod scrubber;

@@ -1,36 +1,18 @@
 //! Finds the records that compaction must leave alone, because a queue has not finished them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
 use super::background::StopSignal;
 use super::compaction_policy::receive;
-use super::core::Core;
+use super::core::QueueFloors;
 use super::handle::PartitionHandle;
 use super::input::{Input, Queue};
 
 /// How often, and how many times, the compactor checks whether an entry has been committed.
 const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const COMMIT_POLLS_MAX: u32 = 100;
-
-/// The progress of a partition's queues after one entry, which may not be committed yet.
-#[derive(Debug)]
-pub(crate) struct QueueFloors {
-    index: u64,
-    term: Option<u64>,
-    /// By queue ID.
-    first_unfinished: BTreeMap<u64, u64>,
-}
-
-impl QueueFloors {
-    pub(super) fn of(core: &Core) -> Self {
-        let (index, queues) = (core.reader().last_index(), core.queue_states().by_id.iter());
-        let first_unfinished = queues.map(|(id, queue)| (*id, queue.first_unfinished())).collect();
-        Self { index, term: core.reader().term(index), first_unfinished }
-    }
-}
 
 /// Blocks to find the first offset that one of `queues` needs. Returns `None` if that is unknown.
 pub(super) fn held_from(

@@ -4,14 +4,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
 
-use super::core::ProposalBody;
-use super::envelope::MalformedEntry;
-use super::handle::PartitionHandle;
-use super::input::{Input, MaySync, Queue};
 use super::producers::{RELAY_EPOCH, RELAY_PRODUCER_IDS};
-use crate::error::BrokerError;
 
 /// The feature level that these IDs and the `RetireRelays` entry require.
 pub(crate) const QUEUE_RELAYS_LEVEL: u32 = 7;
@@ -56,27 +50,9 @@ pub(super) fn encode_retired(owners: &[RelayOwner]) -> Bytes {
     owners.iter().flat_map(|owner| owner.0.to_be_bytes()).collect()
 }
 
-pub(super) fn decode_retired(
-    index: u64,
-    payload: &[u8],
-) -> Result<Vec<RelayOwner>, MalformedEntry> {
+pub(super) fn decode_retired(payload: &[u8]) -> Result<Vec<RelayOwner>, String> {
     let (owners, []) = payload.as_chunks() else {
-        return Err(MalformedEntry { index, why: "its list of relays is truncated".to_owned() });
+        return Err("the list of retired relays is truncated".to_owned());
     };
     Ok(owners.iter().map(|bytes| RelayOwner::of_queue(u64::from_be_bytes(*bytes))).collect())
-}
-
-impl PartitionHandle {
-    /// Returns the owners of the relays that the partition remembers.
-    pub(crate) async fn relay_owners(&self) -> Result<Vec<RelayOwner>, BrokerError> {
-        self.check_is_leader()?;
-        let (sender, response) = oneshot::channel();
-        self.inbox.push(Input::RelayOwners { group: self.shared.group, response: sender });
-        response.await.map_err(|_| BrokerError::NotLeader { leader: None })
-    }
-
-    /// Forgets these owners' relays, whose batches the caller must reject from now on.
-    pub(crate) async fn retire_relays(&self, owners: Vec<RelayOwner>) -> Result<(), BrokerError> {
-        self.submit_append(ProposalBody::RetireRelays(owners), MaySync::No)?.await.map(drop)
-    }
 }

@@ -23,7 +23,6 @@ use super::full_disk::DiskMonitor;
 use super::input::{GroupSyncPoint, Input, MaySync, Queue};
 use super::options::{PeerSender, SegmentTransfer};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
-use super::queue_holds::QueueFloors;
 use super::retention;
 use super::sync_pacer::SyncUrgency;
 use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
@@ -210,7 +209,7 @@ impl Worker {
             }
             Input::QueueFloors { group, response } => {
                 if let Some(replica) = self.replicas.get(&group) {
-                    let _ = response.send(QueueFloors::of(&replica.core));
+                    let _ = response.send(replica.core.queue_floors());
                 }
             }
             Input::RelayOwners { group, response } => {

@@ -112,7 +112,7 @@ impl PartitionState {
                 Ok(ended.map(TransactionChange::Ended))
             }
             Some(EntryKind::RetireRelays) => {
-                self.producers.retire_relays(&decode_retired(meta.index, payload)?);
+                self.producers.retire_relays(&decode_retired(payload).map_err(malformed)?);
                 Ok(None)
             }
             Some(EntryKind::Fence) => {

@@ -1,5 +1,7 @@
 //! The summary of a replica's state that readers and request routing work from.
 
+use std::collections::BTreeMap;
+
 use super::Core;
 use crate::replica::aborted_index::AbortedSpan;
 use crate::replica::queue_relays::RelayOwner;
@@ -36,6 +38,15 @@ pub(crate) struct ReplicaView {
     pub(crate) has_queues: bool,
 }
 
+/// The progress of a partition's queues after one entry, which may not be committed yet.
+#[derive(Debug)]
+pub(crate) struct QueueFloors {
+    pub(crate) index: u64,
+    pub(crate) term: Option<u64>,
+    /// By queue ID.
+    pub(crate) first_unfinished: BTreeMap<u64, u64>,
+}
+
 impl Core {
     pub(crate) fn view(&self) -> ReplicaView {
         let is_leader = self.is_leader() && self.quarantined.is_none();
@@ -66,5 +77,11 @@ impl Core {
 
     pub(crate) fn relay_owners(&self) -> Vec<RelayOwner> {
         self.derived.producers.relay_owners()
+    }
+
+    pub(crate) fn queue_floors(&self) -> QueueFloors {
+        let (index, queues) = (self.reader().last_index(), self.queue_states().by_id.iter());
+        let first_unfinished = queues.map(|(id, queue)| (*id, queue.first_unfinished())).collect();
+        QueueFloors { index, term: self.reader().term(index), first_unfinished }
     }
 }

@@ -18,6 +18,8 @@ const TRANSPORT_HEADERS: [&[u8]; 6] = [
 ];
 /// Headers that the Rust client generates for each call or process.
 const GENERATED_HEADERS: [&[u8]; 3] = [b"ce_id", b"ce_time", b"ce_source"];
+/// The header with a CloudEvent's type.
+const TYPE_HEADER: &[u8] = b"ce_type";
 
 /// A hash of the contents that were added.
 pub(crate) struct Fingerprint(Context);
@@ -29,13 +31,18 @@ impl Fingerprint {
 
     /// Hashes a batch that a client has encoded. Timestamps and generated headers are omitted,
     /// because nothing shows whether the application or its library chose them.
+    ///
+    /// So is the value of a typed event. The client serialises it again for a retry, and a map's
+    /// order or a schema's ID can change the bytes of an equal event.
     pub(crate) fn of_batch(batch: Bytes) -> Result<u32, BatchError> {
         let mut fingerprint = Self::new();
         for record in BatchView::parse(batch)?.records()? {
             let record = record?;
             let headers = record.headers.iter().map(|(key, value)| (&key[..], value.as_deref()));
             let headers = headers.filter(|(key, _)| !GENERATED_HEADERS.contains(key));
-            fingerprint.add_contents(record.key.as_deref(), record.value.as_deref(), headers);
+            let is_typed = record.headers.iter().any(|(key, _)| &key[..] == TYPE_HEADER);
+            let value = record.value.as_deref().filter(|_| !is_typed);
+            fingerprint.add_contents(record.key.as_deref(), value, headers);
             fingerprint.add_number(None);
         }
         Ok(fingerprint.finish())
@@ -122,5 +129,17 @@ mod tests {
             [("b", "2"), ("a", "1"), ("ce_id", "y"), ("ce_time", "t"), ("traceparent", "p")];
         assert_eq!(of(Compression::Zstd, 2, &retry), original);
         assert_ne!(of(Compression::None, 1, &[("a1", ""), ("b", "2")]), original);
+    }
+
+    #[test]
+    fn typed_event_is_compared_by_its_type_and_not_by_its_serialisation() {
+        let typed = |event_type: &str, value: &str| {
+            let mut builder = BatchBuilder::new(Compression::None);
+            let headers = [("ce_type", Some(event_type.as_bytes()))];
+            builder.push(0, None, Some(value.as_bytes()), &headers).unwrap();
+            Fingerprint::of_batch(builder.build().unwrap()).unwrap()
+        };
+        assert_eq!(typed("placed", r#"{"a":1,"b":2}"#), typed("placed", r#"{"b":2,"a":1}"#));
+        assert_ne!(typed("placed", "{}"), typed("refunded", "{}"));
     }
 }

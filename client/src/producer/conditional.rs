@@ -4,19 +4,12 @@
 use highwater_proto::v1;
 
 use super::conditional_writer::ConditionalWriter;
+use super::terms::Conditions;
 use super::{HeldOutput, Producer};
 use crate::error::SendError;
 use crate::event::Event;
 use crate::record::{Ack, Record};
 use crate::spans::PublishSpan;
-
-/// The conditions of one batch, as the application states them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Conditions {
-    pub(super) expected_offset: Option<i64>,
-    pub(super) fence: Option<String>,
-    pub(super) idempotency_key: Option<String>,
-}
 
 /// A committed claim of a writer fence in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,11 +16,10 @@ use parking_lot::Mutex;
 use tonic::Code;
 
 use super::completion::{Completion, Ticket};
-use super::conditional::Conditions;
 use super::incarnations::Incarnations;
 use super::settings::Settings;
 use super::shared::Shared;
-use super::terms::BatchTerms;
+use super::terms::{BatchTerms, Conditions};
 use crate::admin::RetryMode;
 use crate::error::{AdminError, Refusal, SendError, reason};
 use crate::record::{Ack, Acks, Record};

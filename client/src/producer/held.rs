@@ -8,11 +8,11 @@ use std::sync::Arc;
 use highwater_proto::batch::{BatchBuilder, BatchError, BatchLimits};
 
 use super::completion::{BatchAck, Completion, Ticket};
-use super::conditional::Conditions;
 use super::held_records::{HeldRecord, HeldRecords};
 use super::incarnations::Incarnations;
 use super::settings::Settings;
 use super::shared::{find_added_partition, whole_batches::batch_partition};
+use super::terms::Conditions;
 use crate::client::Client;
 use crate::error::SendError;
 use crate::metadata::TopicView;

@@ -29,3 +29,11 @@ impl BatchTerms {
         Some(SendError::Refused { refusal, may_have_been_written })
     }
 }
+
+/// The conditions of one batch, as the application states them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Conditions {
+    pub(super) expected_offset: Option<i64>,
+    pub(super) fence: Option<String>,
+    pub(super) idempotency_key: Option<String>,
+}

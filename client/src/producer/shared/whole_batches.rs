@@ -11,9 +11,8 @@ use super::{Shared, no_such_partition};
 use crate::error::{Refusal, SendError, reason};
 use crate::producer::accumulator::QueuedBatch;
 use crate::producer::completion::Completion;
-use crate::producer::conditional::Conditions;
 use crate::producer::settings::Settings;
-use crate::producer::terms::BatchTerms;
+use crate::producer::terms::{BatchTerms, Conditions};
 use crate::record::Record;
 
 /// An atomic batch that has passed the client's checks.

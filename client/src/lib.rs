@@ -95,6 +95,7 @@ mod config;
 mod connections;
 mod consumer;
 mod credentials;
+pub mod dead_letters;
 mod env;
 mod epochs;
 mod error;

@@ -54,6 +54,16 @@ impl DeadLetterFlow<'_> {
         self.users.owner.as_ref().is_some_and(|owner| !owner.user.is_empty())
     }
 
+    /// Whether the dead-letter topic's configuration may be changed on behalf of the owner.
+    pub(crate) fn owner_may_configure(&self, access: &Access) -> bool {
+        let may = |user: &StoredPrincipal| {
+            let (name, topic) = ([USER_PREFIX, &user.user].concat(), Resource::Topic(self.target));
+            user.is_admin_socket
+                || access.acls.decide(&name, &user.host, Operation::ALTER_CONFIGS, topic).is_ok()
+        };
+        access.state() != AuthState::On || self.users.owner.as_ref().is_some_and(may)
+    }
+
     pub(crate) fn authorize(&self, access: &Access) -> Result<(), FlowDenied> {
         if access.state() != AuthState::On {
             return Ok(());

@@ -241,6 +241,14 @@ pub(crate) fn requires_schemas(config: &BTreeMap<String, String>) -> bool {
     config.get(SCHEMA_VALIDATION).is_some_and(|value| value == "id")
 }
 
+/// Whether `broker-cli backup restore` has marked the topic as unfinished. Its marker is a
+/// compaction lag of 285 million years plus a 32-bit fingerprint.
+pub(crate) fn is_being_restored(config: &BTreeMap<String, String>) -> bool {
+    const MARKER_BASE: u64 = 9_000_000_000_000_000_000;
+    let fingerprint = TopicConfig::read(config).min_compaction_lag_ms.checked_sub(MARKER_BASE);
+    fingerprint.is_some_and(|it| u32::try_from(it).is_ok())
+}
+
 /// Returns a key's stored value, or its default if that is missing or invalid.
 fn effective<'a>(config: &'a BTreeMap<String, String>, name: &str) -> &'a str {
     match (config.get(name), find(name)) {

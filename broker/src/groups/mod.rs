@@ -41,7 +41,9 @@ pub(crate) use consumer_protocol::{
 pub(crate) use coordinator::{
     Groups, MemberConnection, check_group_name, check_member_id, check_partition_count,
 };
-pub(crate) use dead_letters::{dead_letter_topic_of, is_dead_letter_topic, requeue_group_of};
+pub(crate) use dead_letters::{
+    dead_letter_topic_of, group_of_dead_letter_topic, is_dead_letter_topic, requeue_group_of,
+};
 pub(crate) use engine::{
     Assignor, JoinSpec, MemberProtocol, OwnedPartition, RemovalReason, TopicPartition,
 };

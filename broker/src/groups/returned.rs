@@ -2,7 +2,8 @@
 //!
 //! The offset is that of the first waiting letter, so any consumer can continue from it. Letters
 //! that were returned out of order are listed in the offset's metadata: `returned 12 3+2` means
-//! that after offset 12, three letters are waiting and the next two were returned.
+//! that after offset 12, three letters are waiting and the next two were returned. A last
+//! word `EPOCH+0`, which older versions read as an empty range, holds the set's epoch.
 
 use std::fmt::Write;
 use std::ops::Range;
@@ -22,6 +23,9 @@ pub(crate) const RETURNED_BYTES_MAX: usize = METADATA_BYTES_MAX * 3 / 4;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReturnedOffsets {
     ranges: Vec<Range<i64>>,
+    /// Part of the copies' idempotency keys; 0 if there is none yet. A reset of the group drops it,
+    /// so that its letters can be returned again.
+    pub(crate) epoch: u64,
 }
 
 impl ReturnedOffsets {
@@ -30,7 +34,11 @@ impl ReturnedOffsets {
     pub(crate) fn decode(offset: i64, metadata: &str) -> Self {
         let mut set = Self::default();
         set.insert(0..offset);
-        listed_ranges(offset, metadata).into_iter().flatten().for_each(|range| set.insert(range));
+        if let Some(ranges) = listed_ranges(offset, metadata) {
+            ranges.into_iter().for_each(|range| set.insert(range));
+            let epoch = metadata.strip_suffix("+0").and_then(|it| it.rsplit(' ').next());
+            set.epoch = epoch.and_then(|it| it.parse().ok()).unwrap_or(0);
+        }
         set
     }
 
@@ -42,6 +50,9 @@ impl ReturnedOffsets {
             // Writing to a string cannot fail.
             let _ = write!(metadata, " {}+{}", range.start - previous_end, range.end - range.start);
             previous_end = range.end;
+        }
+        if self.epoch != 0 {
+            let _ = write!(metadata, " {}+0", self.epoch);
         }
         (offset, metadata)
     }
@@ -91,8 +102,10 @@ pub(super) fn merge(new: &mut NewOffset, known: &CommittedOffset) {
         return;
     }
     let mut set = ReturnedOffsets::decode(new.offset, &new.metadata);
-    for range in ReturnedOffsets::decode(known.offset, &known.metadata).ranges {
-        set.insert(range);
+    let known = ReturnedOffsets::decode(known.offset, &known.metadata);
+    known.ranges.into_iter().for_each(|range| set.insert(range));
+    if known.epoch != 0 {
+        set.epoch = known.epoch;
     }
     (new.offset, new.metadata) = set.encode();
 }

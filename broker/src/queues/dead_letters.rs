@@ -7,18 +7,23 @@ use highwater_proto::batch::{BatchBuilder, BatchError, Compression, RecordView};
 use highwater_proto::dead_letter::{
     ATTEMPTS, GROUP, LOST, OFFSET, PARTITION, PREFIX, REASON, TOPIC,
 };
+use highwater_proto::v1;
 
 use super::Dependencies;
 use super::leader::Leader;
+use super::letter_log::LetterLog;
 use super::machine::{Definition, Intent, Letter, Queue, RelayResult, RelayStep};
 use super::reader::Reader;
 use crate::cluster::topic_config::TopicConfig;
-use crate::cluster::{GroupId, TopicView};
+use crate::cluster::{GroupId, QueueId, TopicView};
 use crate::error::BrokerError;
 use crate::relay::{self, INTENT_BYTES_MAX, RelaySender, Route};
 
 /// Headers with these prefixes are from an earlier dead-lettering, and are replaced.
 const PREFIXES: [&str; 2] = [PREFIX, "__dlq.errors."];
+/// How much of its key and topic, and of its group and reason, a listed letter shows.
+const LISTED_NAME_BYTES: usize = 256;
+const LISTED_REASON_BYTES: usize = 1 << 10;
 
 /// Where a queue's dead letters come from.
 #[derive(Clone, Copy)]
@@ -100,6 +105,23 @@ fn header<'a>(record: &'a RecordView, name: &str) -> Option<&'a str> {
     std::str::from_utf8(value.as_deref()?).ok()
 }
 
+/// Describes a queue's or a group's letter in `partition` of its dead-letter topic.
+pub(crate) fn describe_letter(partition: u32, letter: &RecordView) -> v1::DeadLetter {
+    let text = |name| header(letter, name).unwrap_or_default();
+    let prefix = |name, bytes| text(name)[..text(name).floor_char_boundary(bytes)].to_owned();
+    let original = text(PARTITION).parse().ok().zip(text(OFFSET).parse().ok());
+    v1::DeadLetter {
+        partition,
+        offset: letter.offset,
+        key: letter.key.as_ref().map(|key| key.iter().copied().take(LISTED_NAME_BYTES).collect()),
+        original_topic: prefix(TOPIC, LISTED_NAME_BYTES),
+        original: original.map(|(partition, offset)| v1::QueueOffset { partition, offset }),
+        group: prefix(GROUP, LISTED_REASON_BYTES),
+        attempts: text(ATTEMPTS).parse().unwrap_or(0),
+        reason: prefix(REASON, LISTED_REASON_BYTES),
+    }
+}
+
 pub(super) fn is_placeholder(letter: &RecordView) -> bool {
     header(letter, LOST).is_some()
 }
@@ -142,12 +164,12 @@ pub(super) fn perform<'a>(
     queue: &Queue,
     step: RelayStep,
 ) -> impl Future<Output = RelayResult> + use<'a> {
-    let (definition, route) = (queue.definition().clone(), queue.relay_route());
+    let (id, definition, route) = (queue.id(), queue.definition().clone(), queue.relay_route());
     async move {
         let reader = leader.new_reader();
         let result = match step {
             RelayStep::Prepare(offsets) => {
-                prepare(leader, &definition, reader, route, offsets).await
+                prepare(leader, id, &definition, reader, route, offsets).await
             }
             RelayStep::Send { target, metadata_index, route, letters } => {
                 let view = leader.deps().node.shared_view();
@@ -167,6 +189,7 @@ pub(super) fn perform<'a>(
 /// Checks permissions and the dead-letter topic's rules, which the relay does not apply.
 async fn prepare(
     leader: &Leader,
+    id: QueueId,
     queue: &Definition,
     mut reader: Reader,
     route: Option<(GroupId, i64)>,
@@ -177,7 +200,7 @@ async fn prepare(
         node.confirm_metadata().await?;
     }
     let view = node.shared_member_view()?;
-    let latest = view.queues.get(&queue.name).filter(|it| it.topic_id == leader.topic_id);
+    let latest = view.queues.get(&queue.name).filter(|it| it.id == id);
     let Some(latest) = latest.filter(|it| it.settings.dead_letter_topic == *name) else {
         // The driver has not applied a change to the queue yet.
         return Ok(RelayResult::Failed);
@@ -193,7 +216,7 @@ async fn prepare(
         leader.deps().metrics.denied(denied.right.name());
         return Ok(RelayResult::Denied { offsets: candidates, why });
     }
-    let current = route.map(|(target, _)| target);
+    let current = leader.call(latest.id, |queue| queue.letter_group()).await?.value;
     let found = view.topics.get(name.as_str());
     let target = found.and_then(|topic| target_in(topic, leader.partition, current));
     let Some((topic, (_, target))) = found.zip(target) else {
@@ -201,6 +224,12 @@ async fn prepare(
         let rejected = candidates.into_iter().map(why).collect();
         return Ok(RelayResult::Prepared { intent: None, rejected });
     };
+    if current != Some(target) {
+        let Some(log) = LetterLog::open(leader.deps(), target).await? else {
+            return Ok(RelayResult::Failed);
+        };
+        leader.call(latest.id, |queue| queue.begin_letters(target, Some(log.offsets.end))).await?;
+    }
     let config = TopicConfig::read(&topic.config);
     let (mut offsets, mut rejected, mut bytes) = (Vec::new(), Vec::new(), 0);
     for offset in candidates {
@@ -223,7 +252,7 @@ async fn prepare(
     let producer_id = match route.filter(|(current, _)| *current == target) {
         Some((_, producer_id)) => producer_id,
         None if offsets.is_empty() => return Ok(RelayResult::Prepared { intent: None, rejected }),
-        None => relay::allocate_producer_id(node).await?,
+        None => relay::allocate_queue_producer_id(node, id).await?,
     };
     let intent = Intent { target, metadata_index: view.metadata_index, producer_id, offsets };
     Ok(RelayResult::Prepared { intent: Some(intent), rejected })

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::machine::{Machine, Queue, Worker};
+use super::machine::{LetterIndex, Machine, Queue, Worker};
 use super::reader::Reader;
 use super::{Dependencies, Readiness, Shared};
 use crate::cluster::{QueueId, TopicView};
@@ -28,8 +28,8 @@ pub(super) struct Resources {
     pub(super) readiness: Readiness,
     /// Also lets one request at a time choose messages, so that they do not choose the same.
     pub(super) reader: tokio::sync::Mutex<Reader>,
-    /// Held during a redrive.
-    pub(super) redrive: tokio::sync::Mutex<()>,
+    /// Held by every operation that reads or closes dead letters.
+    pub(super) redrive: tokio::sync::Mutex<LetterIndex>,
 }
 
 /// A loaded partition.

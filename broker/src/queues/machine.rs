@@ -14,6 +14,7 @@ mod deliver;
 mod describe;
 mod hand_off;
 mod keys;
+mod letter_index;
 mod messages;
 #[cfg(test)]
 mod model_tests;
@@ -37,6 +38,7 @@ use highwater_proto::internal::QueuesEntry;
 pub(super) use self::dead_letters::{Intent, Letter, RelayResult, RelayStep};
 pub(super) use self::deliver::{Delivery, Next};
 use self::hand_off::HandOff;
+pub(super) use self::letter_index::LetterIndex;
 pub(crate) use self::messages::{
     Action, Availability, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
 };

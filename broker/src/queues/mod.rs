@@ -9,6 +9,7 @@ mod acquire;
 mod dead_letters;
 mod driver;
 mod leader;
+mod letter_log;
 mod machine;
 mod partition;
 mod pending_locks;
@@ -25,12 +26,15 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 pub(crate) use self::acquire::{AcquiredRange, Demand, Message, Sequel};
+pub(crate) use self::dead_letters::describe_letter;
 use self::leader::Leader;
+pub(crate) use self::letter_log::record_view;
 pub(crate) use self::machine::{
     Action, Availability, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
 };
 pub(crate) use self::partition::QueuePartition;
 pub(crate) use self::pending_locks::PendingLocks;
+pub(crate) use self::redrive::{letters_done, selected_letters};
 use crate::cluster::peer::PeerCalls;
 use crate::cluster::{GroupId, Node, QueueId, QueueView, SharedView, TopicView};
 use crate::env::{Clock, Tasks};

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use highwater_proto::v1;
 
 use super::leader::{Called, Leader, Resources};
-use super::machine::{Action, Outcome, Queue, Selection, Settlement, Worker};
+use super::machine::{Action, Outcome, Queue, Settlement, Worker};
 use crate::cluster::QueueId;
 use crate::error::BrokerError;
 
@@ -156,26 +156,5 @@ impl QueuePartition {
             }
         }
         Ok(messages)
-    }
-
-    /// Moves the queue, and returns its new ack floor.
-    pub(crate) async fn seek(&self, position: &v1::Position) -> Result<u64, BrokerError> {
-        let visibility = self.call(|queue| queue.visibility()).await?;
-        let offset = self.leader.handle.resolve_visible(position, visibility).await?;
-        self.commit(|queue| queue.seek(offset)).await??;
-        Ok(offset)
-    }
-
-    /// Makes stuck, failed or finished messages ready, and returns how many changed.
-    pub(crate) async fn retry(&self, selection: Selection) -> Result<u64, BrokerError> {
-        // Messages whose state is changing would be left out.
-        self.commit(|_| ()).await?;
-        self.commit(|queue| queue.retry(&selection)).await?
-    }
-
-    /// Acknowledges unfinished messages, and returns how many changed.
-    pub(crate) async fn skip(&self, selection: Selection) -> Result<u64, BrokerError> {
-        self.commit(|_| ()).await?;
-        self.commit(|queue| queue.skip(&selection)).await?
     }
 }

@@ -53,7 +53,7 @@ pub(crate) mod limits {
     /// Messages in one intent of a queue's relay.
     pub(crate) const LETTERS_PER_INTENT_MAX: usize = 128;
     /// Ranges in a queue's set of redriven dead letters.
-    pub(crate) const REDRIVEN_RANGES_MAX: usize = 32;
+    pub(crate) const REDRIVEN_RANGES_MAX: usize = 256;
     /// An encoded hand-off.
     pub(crate) const HAND_OFF_BYTES_MAX: usize = 256 << 10;
 }
@@ -65,7 +65,7 @@ pub(crate) mod limits {
 pub(super) const QUEUES_BYTES_MAX: usize = {
     use limits::*;
     let message = 39 + 52 + WORKER_NAME_BYTES_MAX + 1 + 8;
-    let queue = 208 + 9 * (LETTERS_PER_INTENT_MAX + 2 * REDRIVEN_RANGES_MAX);
+    let queue = 224 + 9 * (LETTERS_PER_INTENT_MAX + 2 * REDRIVEN_RANGES_MAX);
     UNFINISHED_MAX * message + REASONS_BYTES_MAX + QUEUES_MAX * queue + HAND_OFF_BYTES_MAX
 };
 

@@ -1,5 +1,5 @@
-//! QueueService of one listener. The Work stream is in `work`, and the rules and permissions are in
-//! [`crate::service`].
+//! QueueService and DeadLetterService of one listener. The Work stream is in `work`, and the rules
+//! and permissions are in [`crate::service`].
 
 use highwater_proto::v1;
 use tonic::{Request, Response, Status};
@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status};
 use super::calls::Calls;
 use super::listener_context::ListenerContext;
 use super::methods::Admission;
-use super::{caller_of, response_memory, work};
+use super::{caller_of, connection_of, response_memory, work};
 
 /// Registers a method whose handler only passes the caller and the request to the service.
 macro_rules! forward {
@@ -35,7 +35,8 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     forward!(calls, context, "Seek", Service::seek_queue);
     forward!(calls, context, "Retry", Service::retry_messages);
     forward!(calls, context, "Skip", Service::skip_messages);
-    forward!(calls, context, "Redrive", Service::redrive_queue);
+    calls.unary("/highwater.v1.QueueService/Redrive", context, redrive);
+    calls.unary("/highwater.v1.DeadLetterService/Process", context, process_letters);
     calls.unary("/highwater.v1.QueueService/Receive", context, receive);
     // A quota must not delay these for long, or locks would expire.
     calls.stream("/highwater.v1.QueueService/Work", context, work::serve).admit(Admission::Session);
@@ -62,4 +63,20 @@ async fn acknowledge(
     let failures = context.acknowledge_messages(&caller, request.into_inner()).await;
     let failures = failures.map(|failures| work::to_wire(&context, failures));
     context.respond(failures.map(|failures| v1::QueueServiceAcknowledgeResponse { failures }))
+}
+
+async fn redrive(
+    context: ListenerContext,
+    request: Request<v1::QueueServiceRedriveRequest>,
+) -> Result<Response<v1::QueueServiceRedriveResponse>, Status> {
+    let (caller, in_flight) = (caller_of(&request)?, connection_of(&request)?.in_flight);
+    context.respond(context.redrive_queue(&caller, &in_flight, request.into_inner()).await)
+}
+
+async fn process_letters(
+    context: ListenerContext,
+    request: Request<v1::DeadLetterServiceProcessRequest>,
+) -> Result<Response<v1::DeadLetterServiceProcessResponse>, Status> {
+    let (caller, in_flight) = (caller_of(&request)?, connection_of(&request)?.in_flight);
+    context.respond(context.process_dead_letters(&caller, &in_flight, request.into_inner()).await)
 }

@@ -1,204 +1,260 @@
-//! Reads and stores whether dead letters are waiting or were returned to their original topic.
+//! Lists, redrives and dismisses the dead letters of queues and consumer groups (ADR 67).
 //!
-//! The state is the committed offsets of the group `TOPIC.returned`. It describes the topic, so the
-//! permissions on the topic apply to it.
+//! An action is a series of steps. The first reads where the dead-letter topic ends, and a cursor
+//! carries that to the others, so a letter that fails again is not part of the same action.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-use std::sync::Arc;
+mod group;
+mod queue;
+mod retention;
+mod returned;
+mod topic_locks;
+
 use std::time::Duration;
 
-use futures::stream::{self, StreamExt};
-use highwater_proto::v1;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use highwater_proto::internal::{LetterCursor, ProcessLetters};
+use highwater_proto::queue::RECEIPTS_MAX;
+use highwater_proto::v1::{
+    self, DeadLetterAction, DeadLetterServiceProcessRequest as Request,
+    DeadLetterServiceProcessResponse as Outcome, position::At,
+};
+use prost::Message as _;
 
-use super::error::CallError;
-use super::{Isolation, LEADER_WAIT_MAX, LEADER_WAIT_STEP, Service, TopicView, offset_range};
+pub(super) use self::retention::missing_retention;
+pub(crate) use self::returned::{LetterCounts, ReturnedLetters};
+use super::queues::{check_max, count_or, invalid};
+use super::visible_cluster::count;
+use super::{CallError, Isolation, Service};
+use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::groups::{RETURNED_BYTES_MAX, ReturnedOffsets, requeue_group_of};
+use crate::net::InFlight;
+use crate::queues::letters_done;
 
-/// Topics whose state is fetched concurrently.
-const LOOKUP_CONCURRENCY: usize = 32;
-/// How long a count of waiting letters waits for coordinators.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most letters in one step of a list, and the most ranges in a request.
+const LISTED_MAX: usize = 1_000;
+/// After this time, a step leaves the remaining letters to the next.
+const STEP_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The number of letters in a topic.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LetterCounts {
-    pub(crate) all: u64,
-    pub(crate) waiting: u64,
-}
-
-/// The returned letters of one topic. All others are waiting.
-#[derive(Clone, Debug)]
-pub(crate) struct ReturnedLetters {
-    topic: String,
-    topic_id: String,
-    by_partition: BTreeMap<u32, ReturnedOffsets>,
-}
-
-impl ReturnedLetters {
-    pub(crate) fn topic_id(&self) -> &str {
-        &self.topic_id
-    }
-
-    pub(crate) fn contains(&self, partition: u32, offset: i64) -> bool {
-        self.next_waiting(partition, offset) != offset
-    }
-
-    /// Returns the offset of the first waiting letter from `offset` on.
-    pub(crate) fn next_waiting(&self, partition: u32, offset: i64) -> i64 {
-        self.by_partition.get(&partition).map_or(offset, |it| it.next_waiting(offset))
-    }
-
-    pub(crate) fn insert(&mut self, partition: u32, offsets: Range<i64>) {
-        self.by_partition.entry(partition).or_default().insert(offsets);
-    }
-
-    /// Fails if the state could not be stored with these letters added.
-    pub(crate) fn check_room(
-        &self,
-        letters: impl Iterator<Item = (u32, i64)>,
-    ) -> Result<(), BrokerError> {
-        let mut planned = self.clone();
-        letters.for_each(|(partition, offset)| planned.insert(partition, offset..offset + 1));
-        if planned.largest_bytes() <= self.largest_bytes().max(RETURNED_BYTES_MAX) {
-            return Ok(());
-        }
-        let why = format!(
-            "the list of letters that were returned out of order is limited to \
-             {RETURNED_BYTES_MAX} bytes: return the older waiting letters, or trim the topic"
-        );
-        Err(BrokerError::InvalidArgument { field: "letters".to_owned(), why })
-    }
-
-    fn largest_bytes(&self) -> usize {
-        self.by_partition.values().map(|it| it.encode().1.len()).max().unwrap_or(0)
-    }
+/// A node's memory of the redrives in progress.
+#[derive(Default)]
+pub(super) struct Redrives {
+    locks: topic_locks::TopicLocks,
+    cursors: queue::KeptCursors,
 }
 
 impl Service {
-    /// Counts the letters in `partitions`. Returns `None` if a leader did not respond, or without
-    /// `see` on the topic.
-    pub(crate) async fn count_letters(
+    /// Performs one step of an action on dead letters.
+    pub(crate) async fn process_dead_letters(
         &self,
         principal: &Principal,
-        returned: &ReturnedLetters,
-        partitions: &[v1::Partition],
-    ) -> Option<LetterCounts> {
-        self.authorize(principal, Right::See, Resource::Topic(&returned.topic)).ok()?;
-        let (view, none) = (self.node.shared_view(), ReturnedOffsets::default());
-        let (mut logs, mut waiting) = (Vec::new(), Vec::new());
-        for it in partitions {
-            let raft_group = view.placement(&returned.topic, it.partition)?.group;
-            let log = offset_range(it)?;
-            let ranges = returned.by_partition.get(&it.partition).unwrap_or(&none).waiting_in(&log);
-            waiting.extend(ranges.into_iter().map(|range| (raft_group, range)));
-            logs.push((raft_group, log));
-        }
-        // An exactly-once worker's letters are followed by markers, so offsets would count them twice.
-        let ranges = [logs, waiting].concat();
-        let backlogs = self.measure(&ranges, Isolation::Committed).await;
-        let counts: Vec<u64> =
-            backlogs.into_iter().map(|it| Some(it?.records)).collect::<Option<_>>()?;
-        let (all, waiting) = counts.split_at(partitions.len());
-        Some(LetterCounts { all: all.iter().sum(), waiting: waiting.iter().sum() })
-    }
-
-    /// Counts the waiting letters of each topic, by topic ID. A count is `None` if a leader or a
-    /// coordinator did not respond.
-    pub(crate) async fn count_waiting_letters(
-        &self,
-        principal: &Principal,
-        topics: &[Arc<TopicView>],
-    ) -> BTreeMap<String, Option<u64>> {
-        let mut partitions: BTreeMap<String, Vec<v1::Partition>> = BTreeMap::new();
-        for (topic, partition) in self.partition_states(principal, topics).await {
-            partitions.entry(topic).or_default().push(partition);
-        }
-        let give_up_at = self.clock.monotonic() + COUNT_TIMEOUT;
-        let counts = stream::iter(topics.to_vec()).map(|topic| {
-            let partitions = partitions.remove(&topic.name);
-            async move {
-                let count = async {
-                    let partitions = partitions?;
-                    if partitions.iter().all(|it| offset_range(it).is_some_and(|it| it.is_empty()))
-                    {
-                        return Some(0);
-                    }
-                    let returned = self.fetch_returned(&topic).await.ok()?;
-                    Some(self.count_letters(principal, &returned, &partitions).await?.waiting)
-                };
-                let time_left = give_up_at.saturating_sub(self.clock.monotonic());
-                let count = tokio::time::timeout(time_left, count).await.ok().flatten();
-                (topic.id.clone(), count)
+        in_flight: &InFlight,
+        mut request: Request,
+    ) -> Result<Outcome, CallError> {
+        validate(&mut request)?;
+        let queue = match request.queue.is_empty() {
+            true => self.authorize_group_letters(principal, &request).map(|()| None)?,
+            false => Some(self.authorize_queue_letters(principal, &request).await?),
+        };
+        let topic = queue.as_ref().map_or(&request.topic, |it| &it.settings.dead_letter_topic);
+        self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+        let mut cursor = match self.letter_cursor(principal, topic, &request).await {
+            // The queue still reports the letters that were deleted with their topic.
+            Err(error) if queue.is_some() && error.reason() == "UNKNOWN_TOPIC" => {
+                Default::default()
             }
-        });
-        counts.buffer_unordered(LOOKUP_CONCURRENCY).boxed().collect().await
+            cursor => cursor?,
+        };
+        let partitions = match &queue {
+            Some(queue) => count(self.queue_topic(queue)?.partitions.len()),
+            None => count(cursor.end_offsets.len()),
+        };
+        let ranges = bounded_ranges(topic, &request.ranges, &cursor.end_offsets)?;
+        let is_list = request.action() == DeadLetterAction::List;
+        let mut total = match &queue {
+            _ if !is_list || !request.cursor.is_empty() => Outcome::default(),
+            Some(queue) => self.count_queue_letters(queue, &cursor.topic_id).await?,
+            None => self.count_group_letters(principal, &request).await?,
+        };
+        let may_postpone = queue.is_some() && !is_list && !request.again;
+        let ends_at = self.clock.monotonic() + STEP_TIME_MAX;
+        while cursor.partition < partitions && self.clock.monotonic() < ends_at {
+            let done = u32::try_from(letters_done(&total)).unwrap_or(u32::MAX);
+            let count_max = request.count_max.saturating_sub(done);
+            let step = ProcessLetters {
+                request: Some(Request { count_max, ranges: ranges.clone(), ..request.clone() }),
+                topic_id: cursor.topic_id.clone(),
+                from_offset: cursor.offset,
+            };
+            let part = match &queue {
+                Some(queue) => self.queue_step(queue, cursor.partition, step, &request).await,
+                None => self.group_step(principal, in_flight, cursor.partition, step).await,
+            };
+            let part = match part {
+                Ok(part) => part,
+                // A full partition must not hold back the others.
+                Err(error)
+                    if may_postpone
+                        && !cursor.is_second_round
+                        && error.reason() == "OVERLOADED" =>
+                {
+                    cursor.full_partition.get_or_insert(cursor.partition);
+                    Default::default()
+                }
+                // The next step reports the error, if it persists.
+                Err(_) if !is_list && total != Outcome::default() => break,
+                Err(error) => {
+                    self.audit_letters(principal, &request, &format!("failed: {error}"));
+                    return Err(error);
+                }
+            };
+            let outcome = part.outcome.unwrap_or_default();
+            match is_list {
+                true => total.letters.extend(outcome.letters),
+                false => add_letter_outcome(&mut total, outcome),
+            }
+            cursor.offset = part.next_offset.unwrap_or(0);
+            if part.next_offset.is_some() {
+                break;
+            }
+            cursor.partition += 1;
+            if cursor.partition == partitions
+                && let Some(full) = cursor.full_partition.take()
+            {
+                (cursor.partition, cursor.is_second_round) = (full, true);
+            }
+        }
+        if cursor.partition < partitions {
+            total.cursor = URL_SAFE_NO_PAD.encode(cursor.encode_to_vec());
+        }
+        let Outcome { reopened, republished, dismissed, .. } = total;
+        let result = match request.action() {
+            DeadLetterAction::Dismiss => format!("closed {dismissed} dead letters"),
+            _ => format!("reopened {reopened} messages and republished {republished}"),
+        };
+        self.audit_letters(principal, &request, &result);
+        Ok(total)
     }
 
-    /// Returns the letters of `topic` that were returned. Requires `see` on the topic.
-    pub(crate) async fn returned_letters(
+    /// Decodes the request's cursor, or starts one.
+    async fn letter_cursor(
         &self,
         principal: &Principal,
         topic: &str,
-    ) -> Result<ReturnedLetters, CallError> {
-        self.authorize(principal, Right::See, Resource::Topic(topic))?;
-        let topic = self.topic(topic, "", false).await?;
-        self.fetch_returned(&topic).await
-    }
-
-    /// Adds `returned` to the stored state, durably. Requires `consume` on the topic.
-    pub(crate) async fn store_returned_letters(
-        &self,
-        principal: &Principal,
-        returned: &ReturnedLetters,
-    ) -> Result<(), CallError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(&returned.topic))?;
-        let offsets = returned.by_partition.iter().map(|(partition, set)| {
-            let (offset, metadata) = set.encode();
-            v1::CommittedOffset {
-                topic: returned.topic.clone(),
-                topic_id: returned.topic_id.clone(),
-                partition: *partition,
-                offset,
-                metadata,
-                ..Default::default()
+        request: &Request,
+    ) -> Result<LetterCursor, CallError> {
+        if request.cursor.is_empty() {
+            let topic = self.topic(topic, "", false).await?;
+            // A queue's letters do not wait for the transactions of others in their topic.
+            let isolation = if request.queue.is_empty() {
+                Isolation::Committed
+            } else {
+                Isolation::Uncommitted
+            };
+            let mut cursor = LetterCursor { topic_id: topic.id.clone(), ..Default::default() };
+            for partition in 0..count(topic.partitions.len()) {
+                let end = v1::FetchRequest {
+                    topic: topic.name.clone(),
+                    topic_id: topic.id.clone(),
+                    partition,
+                    position: Some(v1::Position { at: Some(At::End(Default::default())) }),
+                    ..Default::default()
+                };
+                cursor.end_offsets.push(self.fetch(principal, end, isolation).await?.0.next_offset);
             }
-        });
-        let group = requeue_group_of(&returned.topic);
-        let request = v1::CommitOffsetsRequest { group, offsets: offsets.collect() };
-        self.retry_until_coordinator(|| self.commit_offsets_anywhere(request.clone())).await
-    }
-
-    async fn fetch_returned(&self, topic: &TopicView) -> Result<ReturnedLetters, CallError> {
-        let group = requeue_group_of(&topic.name);
-        let fetched = self.retry_until_coordinator(|| self.fetch_offsets_anywhere(&group)).await?;
-        // Offsets in an earlier topic of this name do not apply.
-        let committed = fetched.offsets.iter().filter(|it| it.topic_id == topic.id);
-        let by_partition =
-            committed.map(|it| (it.partition, ReturnedOffsets::decode(it.offset, &it.metadata)));
-        Ok(ReturnedLetters {
-            topic: topic.name.clone(),
-            topic_id: topic.id.clone(),
-            by_partition: by_partition.collect(),
-        })
-    }
-
-    /// Repeats an idempotent call while the group has no coordinator.
-    async fn retry_until_coordinator<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, CallError>
-    where
-        F: Future<Output = Result<T, CallError>>,
-    {
-        let give_up_at = self.clock.monotonic() + LEADER_WAIT_MAX;
-        loop {
-            match attempt().await {
-                Err(error)
-                    if matches!(error.reason(), "NOT_COORDINATOR" | "NOT_READY")
-                        && self.clock.monotonic() < give_up_at => {}
-                outcome => return outcome,
-            }
-            tokio::time::sleep(LEADER_WAIT_STEP).await;
+            return Ok(cursor);
         }
+        let bytes = URL_SAFE_NO_PAD.decode(&request.cursor).ok();
+        let cursor = bytes.and_then(|it| LetterCursor::decode(&it[..]).ok());
+        let cursor = cursor.ok_or_else(|| invalid("cursor", "is not from an earlier step"))?;
+        let partitions = match cursor.topic_id.as_str() {
+            "" => 0,
+            id => self.node.topic(topic, id)?.partitions.len(),
+        };
+        check_max("cursor", cursor.end_offsets.len(), partitions)?;
+        Ok(cursor)
+    }
+
+    fn audit_letters(&self, principal: &Principal, request: &Request, result: &str) {
+        let action = match request.action() {
+            DeadLetterAction::Redrive if request.again => "repeated redrive",
+            DeadLetterAction::Redrive => "redrive",
+            DeadLetterAction::Dismiss => "dismissal",
+            DeadLetterAction::List | DeadLetterAction::Unspecified => return,
+        };
+        let selection = match &request.ranges[..] {
+            [] => String::new(),
+            [it] => format!(" of {}:{}-{}", it.partition, it.start_offset, it.end_offset - 1),
+            ranges => format!(" of {} ranges", ranges.len()),
+        };
+        let change = format!("{action}{selection} {result}");
+        match request.queue.as_str() {
+            "" => self.audit_change(principal, Resource::Topic(&request.topic).to_string(), change),
+            queue => self.audit_queue(principal, Operation::ALTER, queue, change),
+        }
+    }
+}
+
+/// Checks a request, and fills in its default count.
+fn validate(request: &mut Request) -> Result<(), BrokerError> {
+    let count_max = match request.action() {
+        DeadLetterAction::Unspecified => return Err(invalid("action", "is missing")),
+        DeadLetterAction::List => LISTED_MAX,
+        DeadLetterAction::Redrive | DeadLetterAction::Dismiss => RECEIPTS_MAX,
+    };
+    request.count_max = count(count_or(request.count_max, count_max, count_max)?);
+    check_max("ranges", request.ranges.len(), LISTED_MAX)?;
+    let is_redrive = request.action() == DeadLetterAction::Redrive;
+    let is_queue = !request.queue.is_empty();
+    if is_queue != request.topic.is_empty() {
+        Err(invalid("queue", "specify either a queue or a dead-letter topic"))
+    } else if is_queue && !request.group.is_empty() {
+        Err(invalid("group", "does not apply to a queue"))
+    } else if request.republish && !(is_redrive && is_queue) {
+        Err(invalid("republish", "applies only to the redrive of a queue"))
+    } else if request.again && (!is_redrive || request.ranges.is_empty()) {
+        Err(invalid("again", "applies only to the redrive of selected letters"))
+    } else if request.ranges.iter().any(|it| !(0..it.end_offset).contains(&it.start_offset)) {
+        Err(invalid("ranges", "each must have at least one offset, and no negative one"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Limits a selection, which is empty for all letters, to the partitions' `ends`.
+fn bounded_ranges(
+    topic: &str,
+    ranges: &[v1::DeadLetterRange],
+    ends: &[i64],
+) -> Result<Vec<v1::DeadLetterRange>, BrokerError> {
+    let whole =
+        |partition| v1::DeadLetterRange { partition, start_offset: 0, end_offset: i64::MAX };
+    let partitions = count(ends.len());
+    let bound = |range: v1::DeadLetterRange| {
+        let partition = range.partition;
+        let unknown =
+            || BrokerError::UnknownPartition { topic: topic.into(), partition, partitions };
+        let end = ends.get(partition as usize).ok_or_else(unknown)?;
+        Ok(v1::DeadLetterRange { end_offset: (*end).clamp(0, range.end_offset), ..range })
+    };
+    match ranges {
+        [] => (0..partitions).map(whole).map(bound).collect(),
+        _ => ranges.iter().copied().map(bound).collect(),
+    }
+}
+
+/// Adds the outcome of a redrive or a dismissal to `total`.
+pub(crate) fn add_letter_outcome(total: &mut Outcome, part: Outcome) {
+    total.reopened += part.reopened;
+    total.republished += part.republished;
+    total.dismissed += part.dismissed;
+    total.missing += part.missing;
+    total.lost += part.lost;
+    total.expired += part.expired;
+    total.rejected += part.rejected;
+    total.last_copy = part.last_copy.or(total.last_copy);
+    if part.rejected > 0 {
+        total.rejection = part.rejection;
     }
 }

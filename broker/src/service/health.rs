@@ -290,6 +290,7 @@ impl Service {
         health.advice.extend(self.node.rollback_notice());
         health.advice.extend(self.weak_tls_notice());
         health.advice.extend(self.unowned_dead_letters(principal));
+        health.advice.extend(self.short_lived_dead_letters(principal));
         health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
         health
     }

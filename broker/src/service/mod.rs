@@ -118,7 +118,7 @@ pub(crate) use authorize::PublishCache;
 pub(crate) use conditions::RequestConditions;
 pub(crate) use configs::{ConfigChange, ConfigKind, ConfigResource, ListChange, RateSetting};
 pub(crate) use cursor::{CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice};
-pub(crate) use dead_letters::{LetterCounts, ReturnedLetters};
+pub(crate) use dead_letters::{LetterCounts, ReturnedLetters, add_letter_outcome};
 pub(crate) use decode::memory_bytes;
 pub(crate) use describe::{DescribeFor, offset_range, replication_factor};
 pub(crate) use epochs::EpochQuery;
@@ -228,6 +228,7 @@ pub(crate) struct Service {
     schemas: Arc<Schemas>,
     queues: Queues,
     queue_workers: queues::ConnectedWorkers,
+    redrives: dead_letters::Redrives,
     share_sessions: share::ShareSessions,
     pub(crate) read_limits: Arc<ReadLimits>,
     fault_hook: Option<FaultHook>,
@@ -322,6 +323,7 @@ impl Service {
             share_sessions: share::ShareSessions::new(queues.clone()),
             queues,
             queue_workers: queues::ConnectedWorkers::default(),
+            redrives: dead_letters::Redrives::default(),
             fault_hook: None,
             next_partition,
             topic_names: topic_lookup::TopicNames::default(),

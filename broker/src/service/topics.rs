@@ -197,6 +197,7 @@ impl Service {
             node.add_assigned_partitions(&name, partitions, assignment).await?;
         }
         self.audit_change(principal, Resource::Topic(&name).to_string(), change);
+        self.retain_letters_of_topic(principal, &before).await;
         Ok(())
     }
 }

@@ -4,6 +4,7 @@
 //! translate requests into calls of [`service`](crate::service).
 
 mod conditions;
+mod dead_letters;
 mod groups;
 mod listing;
 mod messages;
@@ -33,6 +34,9 @@ const GROUPS_PATH: &str = "/v1/groups";
 const GROUP_PATH: &str = "/v1/groups/{group}";
 const QUEUES_PATH: &str = "/v1/queues";
 const QUEUE_PATH: &str = "/v1/queues/{queue}";
+const QUEUE_LETTERS_PATH: &str = "/v1/queues/{queue}/dead-letters";
+const TOPIC_LETTERS_PATH: &str = "/v1/topics/{topic}/dead-letters";
+const STUCK_PATH: &str = "/v1/queues/{queue}/stuck";
 const RECEIVE_PATH: &str = "/v1/queues/{queue}/receive";
 const ACKNOWLEDGE_PATH: &str = "/v1/queues/{queue}/acknowledge";
 const SCHEDULES_PATH: &str = "/v1/schedules";
@@ -57,6 +61,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
     let queue = get(queues::describe)
         .merge(on(MethodFilter::PATCH, queues::change))
         .merge(on(MethodFilter::DELETE, queues::delete));
+    let letters = || get(dead_letters::list).merge(post(dead_letters::change));
     Router::new()
         .route(TOPICS_PATH, get(topics::list).merge(post(topics::create)))
         .route(TOPIC_PATH, topic)
@@ -67,6 +72,9 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route(GROUP_PATH, get(groups::describe))
         .route(QUEUES_PATH, get(queues::list).merge(post(queues::create)))
         .route(QUEUE_PATH, queue)
+        .route(QUEUE_LETTERS_PATH, letters())
+        .route(TOPIC_LETTERS_PATH, letters())
+        .route(STUCK_PATH, get(queues::stuck))
         .route(RECEIVE_PATH, post(messages::receive))
         .route(ACKNOWLEDGE_PATH, post(messages::acknowledge))
         .route(SCHEDULES_PATH, get(schedules::list))
@@ -126,13 +134,16 @@ mod tests {
             QUEUES_PATH,
             QUEUE_PATH,
             ACKNOWLEDGE_PATH,
+            QUEUE_LETTERS_PATH,
             RECEIVE_PATH,
+            STUCK_PATH,
             SCHEDULES_PATH,
             SCHEDULE_PATH,
             ASK_PATH,
             TOPICS_PATH,
             TOPIC_PATH,
             BATCH_PATH,
+            TOPIC_LETTERS_PATH,
             EVENTS_PATH,
             COMMIT_PATH,
         ];

@@ -129,12 +129,6 @@ impl HttpError {
         Self { detail: format!("{effect}: {}", self.detail), may_have_been_written: true, ..self }
     }
 
-    /// Returns whether the records themselves were rejected: nothing was written, and a retry
-    /// cannot succeed.
-    pub(super) fn is_invalid_record(&self) -> bool {
-        ["INVALID_BATCH", "INVALID_ARGUMENT", "TOO_LARGE"].contains(&&*self.reason)
-    }
-
     pub(super) fn status(&self) -> StatusCode {
         StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }

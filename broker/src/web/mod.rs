@@ -24,7 +24,6 @@ mod route;
 mod schemas;
 mod serve;
 mod streams;
-mod topic_locks;
 mod views;
 
 use std::sync::Arc;
@@ -40,7 +39,6 @@ use guard::Hosts;
 use route::boxed;
 pub(crate) use route::get;
 pub(crate) use serve::serve_http1;
-use topic_locks::TopicLocks;
 
 /// The limit on open event streams per node.
 const STREAMS_MAX: usize = 1_000;
@@ -74,8 +72,6 @@ struct Web {
     streams: Arc<Semaphore>,
     bodies: ByteBudget,
     closing: watch::Receiver<bool>,
-    /// Held while a topic's dead letters are requeued.
-    requeue_locks: TopicLocks,
     waiting_counts: console::WaitingCounts,
     downloads: console::Downloads,
     /// Whether other machines can reach the listener without a client certificate.
@@ -102,7 +98,6 @@ pub(crate) async fn serve(
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         bodies: ByteBudget::new(BODIES_BYTES_MAX),
         closing: closing.clone(),
-        requeue_locks: TopicLocks::default(),
         waiting_counts: console::WaitingCounts::default(),
         downloads: console::Downloads::default(),
         is_exposed: service.config.is_web_exposed(),

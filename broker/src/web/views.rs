@@ -34,7 +34,7 @@ pub(super) enum EventFormat {
 /// Bytes as a string if they are UTF-8, otherwise as `{"base64": ...}`; or embedded JSON.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-enum Text<'a> {
+pub(super) enum Text<'a> {
     Utf8(&'a str),
     Binary { base64: Base64<'a> },
     Json(&'a RawValue),

@@ -2,6 +2,7 @@
 
 mod access;
 pub(crate) mod client;
+mod dead_letters;
 mod log;
 mod work;
 

@@ -217,7 +217,7 @@ impl Admin {
     /// oldest first and each once. Other readers of the topic do not see them again.
     ///
     /// With `republish`, a dead letter whose original has been deleted is published to the topic,
-    /// where every reader sees it.
+    /// where every reader sees it. [`Admin::redrive`] can also select letters.
     pub async fn redrive_queue(
         &self,
         name: &str,

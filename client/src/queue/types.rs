@@ -354,7 +354,7 @@ pub struct Redriven {
     /// They can be republished.
     pub missing: u64,
     /// The number of dead letters that cannot be returned, because the original was deleted before
-    /// it could be copied. Each is counted by one call only.
+    /// it could be copied, or the letter has expired. Each is counted by one call only.
     pub lost: u64,
     /// Whether a limit ended the call before the last dead letter.
     pub has_more: bool,

@@ -66,6 +66,24 @@ pub(super) async fn ensure_topic(client: &Client, topic: &str) -> Result<(), Adm
     }
 }
 
+/// Makes the dead-letter topic keep records as long as `source`. A worker may lack the permission,
+/// so a failure is only logged.
+pub(super) async fn extend_retention(client: &Client, topic: &str, source: &str) {
+    let admin = client.admin();
+    let extended = async {
+        let (needed, current) = (admin.get_topic(source).await?, admin.get_topic(topic).await?);
+        let set = dead_letter::retention_changes(&needed.config, 1, &current.config);
+        // A configuration is empty if the worker may not see it.
+        if set.is_empty() || needed.config.is_empty() {
+            return Ok(());
+        }
+        admin.update_topic(topic, set, []).await.map(drop)
+    };
+    if let Err(error) = extended.await {
+        tracing::warn!(topic, source, %error, "dead letters may expire before their events");
+    }
+}
+
 /// Raises the topic's size limit to the ceiling if it is the default; any other value is an
 /// operator's choice. Returns whether the topic now accepts a record of `bytes`.
 async fn make_room(client: &Client, topic: &str, bytes: usize) -> Result<bool, AdminError> {
@@ -143,6 +161,7 @@ pub(super) async fn send_to_dead_letter(
         // The topic was deleted, probably to empty it. Make sure that it exists for the next
         // attempt.
         let created = ensure_topic(client, producer.topic()).await;
+        extend_retention(client, producer.topic(), &event.topic).await;
         let why = created.err().map_or_else(|| error.to_string(), |error| error.to_string());
         return Err(DeadLetterError::Retriable(why));
     }

@@ -867,7 +867,7 @@ pub struct CallQueueRequest {
     /// The request.
     #[prost(
         oneof = "call_queue_request::Request",
-        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub request: ::core::option::Option<call_queue_request::Request>,
 }
@@ -903,9 +903,12 @@ pub mod call_queue_request {
         /// Acknowledges messages.
         #[prost(message, tag = "13")]
         Skip(super::super::super::v1::QueueSelection),
-        /// Returns the partition's dead letters.
+        /// Returns the partition's dead letters. Only to and from nodes that do not know `letters`.
         #[prost(message, tag = "14")]
         Redrive(super::super::super::v1::QueueServiceRedriveRequest),
+        /// Lists, redrives or dismisses the partition's dead letters.
+        #[prost(message, tag = "15")]
+        Letters(super::ProcessLetters),
     }
 }
 /// Selects queues.
@@ -983,6 +986,9 @@ pub struct CallQueueResponse {
     /// For `redrive`: its outcome.
     #[prost(message, optional, tag = "9")]
     pub redriven: ::core::option::Option<super::super::v1::QueueServiceRedriveResponse>,
+    /// For `letters`: its outcome.
+    #[prost(message, optional, tag = "10")]
+    pub letters: ::core::option::Option<ProcessedLetters>,
 }
 /// A queue's state on one node.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -993,6 +999,55 @@ pub struct DescribedQueue {
     /// The workers of those partitions.
     #[prost(message, repeated, tag = "2")]
     pub workers: ::prost::alloc::vec::Vec<super::super::v1::QueueWorker>,
+}
+/// One partition's part of a step on dead letters.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProcessLetters {
+    /// The step. Here, no `ranges` and a `count_max` of 0 both select nothing.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<
+        super::super::v1::DeadLetterServiceProcessRequest,
+    >,
+    /// The id of the dead-letter topic.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The first offset of that topic to examine.
+    #[prost(uint64, tag = "3")]
+    pub from_offset: u64,
+}
+/// The outcome of ProcessLetters.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProcessedLetters {
+    /// Absent if no letter was examined.
+    #[prost(message, optional, tag = "1")]
+    pub outcome: ::core::option::Option<
+        super::super::v1::DeadLetterServiceProcessResponse,
+    >,
+    /// Where to continue; absent if the partition is complete.
+    #[prost(uint64, optional, tag = "2")]
+    pub next_offset: ::core::option::Option<u64>,
+}
+/// The contents of a cursor of DeadLetterService.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LetterCursor {
+    /// The id of the dead-letter topic; empty if it does not exist.
+    #[prost(string, tag = "1")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// Where its partitions ended at the first step.
+    #[prost(int64, repeated, tag = "2")]
+    pub end_offsets: ::prost::alloc::vec::Vec<i64>,
+    /// The next partition: of the queue's topic, or else of the dead-letter topic.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// The next offset in the dead-letter topic.
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+    /// The first partition that was left for a second round, because it had no room.
+    #[prost(uint32, optional, tag = "5")]
+    pub full_partition: ::core::option::Option<u32>,
+    /// Whether this is that round, in which a full partition is an error.
+    #[prost(bool, tag = "6")]
+    pub is_second_round: bool,
 }
 /// Requests the state of the metadata group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6692,7 +6747,7 @@ pub struct DeadLetterRoute {
     #[prost(uint64, repeated, tag = "5")]
     pub intent: ::prost::alloc::vec::Vec<u64>,
 }
-/// The part of a dead-letter partition that redrive has processed.
+/// The part of a dead-letter partition in which no letter of the queue is waiting.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RedrivenLetters {
     /// The Raft group of that partition.
@@ -6701,6 +6756,10 @@ pub struct RedrivenLetters {
     /// The set of its offsets.
     #[prost(uint64, repeated, tag = "2")]
     pub offsets: ::prost::alloc::vec::Vec<u64>,
+    /// The queue's `dead_lettered` minus the letters that should be waiting. It only serves to report
+    /// expired letters, and is derived again if an older version has dropped it.
+    #[prost(sint64, optional, tag = "3")]
+    pub closed_count: ::core::option::Option<i64>,
 }
 /// All locks that a leader had granted when it stopped delivering.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6799,7 +6858,7 @@ pub struct QueueStateImage {
     /// The state of the relay; absent before the first dead letter.
     #[prost(message, optional, tag = "12")]
     pub route: ::core::option::Option<DeadLetterRoute>,
-    /// Absent before the first redrive.
+    /// The closed dead letters.
     #[prost(message, optional, tag = "13")]
     pub redriven: ::core::option::Option<RedrivenLetters>,
     /// The stored locks.

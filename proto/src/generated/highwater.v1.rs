@@ -2359,7 +2359,7 @@ pub struct QueueServiceRedriveResponse {
     #[prost(bool, tag = "4")]
     pub has_more: bool,
     /// The number of dead letters that cannot be returned, because the original was deleted before it
-    /// could be copied. Each is counted by one call only.
+    /// could be copied, or the letter has expired. Each is counted by one call only.
     #[prost(uint64, tag = "5")]
     pub lost: u64,
 }
@@ -2948,7 +2948,9 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("highwater.v1.QueueService", "Skip"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns dead letters to this queue, oldest first. Each is returned once.
+        /// Returns dead letters to this queue, oldest first. Each is returned once. A user's calls to one
+        /// node that follow `has_more` within 30 s cover only the letters that existed at the first.
+        /// DeadLetterService also lists, selects and dismisses letters.
         pub async fn redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::QueueServiceRedriveRequest>,
@@ -3097,7 +3099,9 @@ pub mod queue_service_server {
             tonic::Response<super::QueueServiceSkipResponse>,
             tonic::Status,
         >;
-        /// Returns dead letters to this queue, oldest first. Each is returned once.
+        /// Returns dead letters to this queue, oldest first. Each is returned once. A user's calls to one
+        /// node that follow `has_more` within 30 s cover only the letters that existed at the first.
+        /// DeadLetterService also lists, selects and dismisses letters.
         async fn redrive(
             &self,
             request: tonic::Request<super::QueueServiceRedriveRequest>,
@@ -3815,6 +3819,474 @@ pub mod queue_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.v1.QueueService";
     impl<T> tonic::server::NamedService for QueueServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Consecutive offsets of a dead-letter topic.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterRange {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The first offset.
+    #[prost(int64, tag = "2")]
+    pub start_offset: i64,
+    /// The offset after the last.
+    #[prost(int64, tag = "3")]
+    pub end_offset: i64,
+}
+/// Selects dead letters and an action.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeadLetterServiceProcessRequest {
+    /// The action.
+    #[prost(enumeration = "DeadLetterAction", tag = "1")]
+    pub action: i32,
+    /// The queue whose letters are meant. Exactly one of this and `topic` must be set.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// The dead-letter topic of consumer groups.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
+    /// With `topic`: leaves out the letters that name another group. Empty for all groups.
+    #[prost(string, tag = "4")]
+    pub group: ::prost::alloc::string::String,
+    /// Only the letters in these ranges, of which there may be 1,000. Empty for all letters.
+    #[prost(message, repeated, tag = "5")]
+    pub ranges: ::prost::alloc::vec::Vec<DeadLetterRange>,
+    /// The most letters to list (up to 1,000), or to redrive or dismiss (up to 10,000), in this step.
+    /// 0 means that limit.
+    #[prost(uint32, tag = "6")]
+    pub count_max: u32,
+    /// When redriving a queue: publishes a letter whose original is gone to the queue's topic.
+    #[prost(bool, tag = "7")]
+    pub republish: bool,
+    /// When redriving `ranges`: includes letters that are not waiting, although their jobs may be done.
+    #[prost(bool, tag = "8")]
+    pub again: bool,
+    /// The cursor of the previous step; empty for the first.
+    #[prost(string, tag = "9")]
+    pub cursor: ::prost::alloc::string::String,
+}
+/// The outcome of one step.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeadLetterServiceProcessResponse {
+    /// Continues the action; empty if it is complete.
+    #[prost(string, tag = "1")]
+    pub cursor: ::prost::alloc::string::String,
+    /// The listed letters. Those of one original partition are in the order of their failures.
+    #[prost(message, repeated, tag = "2")]
+    pub letters: ::prost::alloc::vec::Vec<DeadLetter>,
+    /// In the first step of a list without `group`: the number of all waiting letters, if it is known.
+    #[prost(uint64, optional, tag = "3")]
+    pub waiting: ::core::option::Option<u64>,
+    /// The number of a queue's messages that are ready again.
+    #[prost(uint64, tag = "4")]
+    pub reopened: u64,
+    /// The number of letters that were published to their original topic.
+    #[prost(uint64, tag = "5")]
+    pub republished: u64,
+    /// The number of letters that were dismissed, or closed because their job had been returned before.
+    #[prost(uint64, tag = "6")]
+    pub dismissed: u64,
+    /// The number of a queue's letters that keep waiting, because they need `republish`.
+    #[prost(uint64, tag = "7")]
+    pub missing: u64,
+    /// The number of letters that were closed because they hold no copy of their deleted original.
+    #[prost(uint64, tag = "8")]
+    pub lost: u64,
+    /// The number of a group's letters that keep waiting, because they cannot be published.
+    #[prost(uint64, tag = "9")]
+    pub rejected: u64,
+    /// Why the last of them was rejected.
+    #[prost(string, tag = "10")]
+    pub rejection: ::prost::alloc::string::String,
+    /// The number of letters that were deleted while they were waiting. It is reported until a redrive
+    /// or a dismissal has reported it. For a topic, it counts offsets.
+    #[prost(uint64, tag = "11")]
+    pub expired: u64,
+    /// Where the last letter of a group was published.
+    #[prost(message, optional, tag = "12")]
+    pub last_copy: ::core::option::Option<QueueOffset>,
+}
+/// A waiting letter. The fields from `original_topic` on are empty if it lacks their headers.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetter {
+    /// Its partition in the dead-letter topic.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Its offset there.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    /// The first 256 bytes of its key.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The original's topic.
+    #[prost(string, tag = "4")]
+    pub original_topic: ::prost::alloc::string::String,
+    /// The original's partition and offset.
+    #[prost(message, optional, tag = "5")]
+    pub original: ::core::option::Option<QueueOffset>,
+    /// The queue or consumer group that gave up on it.
+    #[prost(string, tag = "6")]
+    pub group: ::prost::alloc::string::String,
+    /// The number of attempts.
+    #[prost(uint32, tag = "7")]
+    pub attempts: u32,
+    /// The first 1,024 bytes of the reason for its failure.
+    #[prost(string, tag = "8")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// What to do with dead letters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeadLetterAction {
+    /// Not valid.
+    Unspecified = 0,
+    /// Describes them.
+    List = 1,
+    /// Reopens a queue's original messages, or publishes a group's letters to their original partition.
+    Redrive = 2,
+    /// Ends their wait without delivering them. They stay in their topic.
+    Dismiss = 3,
+}
+impl DeadLetterAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DEAD_LETTER_ACTION_UNSPECIFIED",
+            Self::List => "DEAD_LETTER_ACTION_LIST",
+            Self::Redrive => "DEAD_LETTER_ACTION_REDRIVE",
+            Self::Dismiss => "DEAD_LETTER_ACTION_DISMISS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEAD_LETTER_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "DEAD_LETTER_ACTION_LIST" => Some(Self::List),
+            "DEAD_LETTER_ACTION_REDRIVE" => Some(Self::Redrive),
+            "DEAD_LETTER_ACTION_DISMISS" => Some(Self::Dismiss),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod dead_letter_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Lists, redrives and dismisses the dead letters that are waiting. Any node accepts a call.
+    #[derive(Debug, Clone)]
+    pub struct DeadLetterServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl DeadLetterServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> DeadLetterServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DeadLetterServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DeadLetterServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Performs one step of an action. Repeat the request with the response's cursor until that is
+        /// empty: the steps cover the letters that existed at the first. A step may be repeated after an
+        /// error, unless `again` is set.
+        ///
+        /// Needs `consume` on the dead-letter topic, and `publish` on a topic that gets a copy. For a
+        /// queue, listing needs `see` on it, and the other actions `admin`. For a topic, dismissing needs
+        /// `consume` on the group `TOPIC.returned`, as does redriving anything but single letters.
+        pub async fn process(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeadLetterServiceProcessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLetterServiceProcessResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.DeadLetterService/Process",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.DeadLetterService", "Process"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod dead_letter_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DeadLetterServiceServer.
+    #[async_trait]
+    pub trait DeadLetterService: std::marker::Send + std::marker::Sync + 'static {
+        /// Performs one step of an action. Repeat the request with the response's cursor until that is
+        /// empty: the steps cover the letters that existed at the first. A step may be repeated after an
+        /// error, unless `again` is set.
+        ///
+        /// Needs `consume` on the dead-letter topic, and `publish` on a topic that gets a copy. For a
+        /// queue, listing needs `see` on it, and the other actions `admin`. For a topic, dismissing needs
+        /// `consume` on the group `TOPIC.returned`, as does redriving anything but single letters.
+        async fn process(
+            &self,
+            request: tonic::Request<super::DeadLetterServiceProcessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLetterServiceProcessResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Lists, redrives and dismisses the dead letters that are waiting. Any node accepts a call.
+    #[derive(Debug)]
+    pub struct DeadLetterServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DeadLetterServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DeadLetterServiceServer<T>
+    where
+        T: DeadLetterService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.DeadLetterService/Process" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProcessSvc<T: DeadLetterService>(pub Arc<T>);
+                    impl<
+                        T: DeadLetterService,
+                    > tonic::server::UnaryService<super::DeadLetterServiceProcessRequest>
+                    for ProcessSvc<T> {
+                        type Response = super::DeadLetterServiceProcessResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::DeadLetterServiceProcessRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DeadLetterService>::process(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProcessSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DeadLetterServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.DeadLetterService";
+    impl<T> tonic::server::NamedService for DeadLetterServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::commands::{MemberOffset, MemberSession, ToMember};
-use super::super::dead_letters::dead_letter_topic_of;
+use super::super::dead_letters::tracked_topic;
 use super::super::engine::{OwnedPartition, TopicPartition};
 use super::super::offsets::{CommittedOffset, NewOffset};
 use super::super::options::METADATA_BYTES_MAX;
@@ -146,7 +146,7 @@ impl Shard {
     }
 
     pub(super) fn merge_returned_letters(&self, group: &str, offsets: &mut [NewOffset]) {
-        let state = self.groups.get(group).filter(|_| dead_letter_topic_of(group).is_some());
+        let state = self.groups.get(group).filter(|_| tracked_topic(group).is_some());
         let Some(state) = state else { return };
         for new in offsets {
             if let Some(known) = state.offsets.get(&(new.topic.clone(), new.partition)) {

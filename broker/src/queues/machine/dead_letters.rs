@@ -4,18 +4,24 @@
 //! and returns a [`RelayResult`].
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
-use highwater_proto::internal::{DeadLetterRoute, FailedMessage, FailedMessageState};
+use highwater_proto::internal::{
+    DeadLetterRoute, FailedMessage, FailedMessageState, RedrivenLetters,
+};
 
 use super::queue::Queue;
 use super::settle::REASON_BYTES_MAX;
-use crate::cluster::GroupId;
+use crate::cluster::{GroupId, QueueId};
 use crate::relay::{self, Progress, Relay, Route};
+use crate::replica::OffsetSet;
 use crate::replica::queue_limits::LETTERS_PER_INTENT_MAX;
 
 /// The backoff after a step failed on this node.
 const STEP_BACKOFF: Duration = Duration::from_millis(200);
+/// A pause of the relay ends by itself after this long, in case its request was cancelled.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A queue's relay. It has at most one target at a time.
 #[derive(Debug, Default)]
@@ -27,6 +33,7 @@ pub(super) struct DeadLetters {
     metadata_index: u64,
     is_step_running: bool,
     not_before: Duration,
+    paused_until: Duration,
 }
 
 /// The I/O that the relay needs next.
@@ -100,9 +107,68 @@ impl DeadLetters {
 }
 
 impl Queue {
+    pub(in crate::queues) fn id(&self) -> QueueId {
+        self.id
+    }
+
     /// Returns the relay's target and producer ID, if it has any.
     pub(in crate::queues) fn relay_route(&self) -> Option<(GroupId, i64)> {
         self.dead_letters.relay.routes().next().map(|(target, route)| (target, route.producer_id))
+    }
+
+    /// Returns the Raft group of the partition that holds the queue's letters.
+    pub(in crate::queues) fn letter_group(&self) -> Option<GroupId> {
+        let closed = self.redriven().map(|it| it.group).filter(|group| *group != 0);
+        self.relay_route().map(|(target, _)| target).or(closed)
+    }
+
+    /// Makes `group` that partition, while no letter is in flight. Its letters before `start` are
+    /// an earlier queue's. Without a start, an unknown number of them is this queue's.
+    pub(in crate::queues) fn begin_letters(&mut self, group: GroupId, start: Option<u64>) {
+        if self.letter_group() == Some(group) {
+            return;
+        }
+        self.dead_letters.relay = Relay::default();
+        self.store_route();
+        let offsets = OffsetSet::from(0..start.unwrap_or(0)).encode();
+        let closed_count = start.and(self.closed_count());
+        self.set_redriven(RedrivenLetters { group, offsets, closed_count });
+    }
+
+    pub(super) fn closed_count(&self) -> Option<i64> {
+        self.redriven().map_or(Some(0), |it| it.closed_count)
+    }
+
+    /// Returns the number of letters that are known to have arrived.
+    pub(in crate::queues) fn letters_written(&self) -> u64 {
+        self.state.dead_lettered + self.writing.dead_lettered + self.pending.dead_lettered
+    }
+
+    /// Returns the messages whose letters may or may not have arrived.
+    pub(super) fn letters_in_flight(&self) -> &[u64] {
+        self.dead_letters.relay.routes().next().map_or(&[], |(_, route)| &route.intent)
+    }
+
+    /// Returns false if none of the messages has a letter that is waiting or in flight.
+    pub(in crate::queues) fn may_have_letters(&self, offsets: &OffsetSet) -> bool {
+        let has_finished = |range: Range<u64>| {
+            let mut unfinished = self.state.unfinished(range.clone());
+            self.pending.remove_from(&mut unfinished);
+            self.writing.remove_from(&mut unfinished);
+            unfinished.len() < range.end - range.start
+        };
+        self.letters_in_flight().iter().any(|offset| offsets.contains(*offset))
+            || (self.letter_group().is_some() && offsets.ranges().any(has_finished))
+    }
+
+    /// Postpones new letters. Returns [`Self::letters_written`] if none is in flight.
+    pub(in crate::queues) fn pause_relay(&mut self) -> Option<u64> {
+        self.dead_letters.paused_until = self.now() + PAUSE_MAX;
+        self.letters_in_flight().is_empty().then(|| self.letters_written())
+    }
+
+    pub(in crate::queues) fn resume_relay(&mut self) {
+        self.dead_letters.paused_until = Duration::ZERO;
     }
 
     pub(super) fn next_relay_step_at(&self) -> Option<Duration> {
@@ -114,7 +180,8 @@ impl Queue {
             // Only a committed intent may be sent.
             Some(_) if self.pending.route.is_some() || self.writing.route.is_some() => None,
             Some((_, _, at)) => Some(at.max(letters.not_before)),
-            None => (!letters.waiting.is_empty()).then_some(letters.not_before),
+            None => (!letters.waiting.is_empty())
+                .then_some(letters.not_before.max(letters.paused_until)),
         }
     }
 
@@ -141,12 +208,11 @@ impl Queue {
         self.dead_letters.is_step_running = false;
         match result {
             RelayResult::Prepared { intent, rejected } => {
-                rejected.into_iter().for_each(|(offset, why)| self.give_up(offset, &why));
+                rejected.into_iter().for_each(|(offset, why)| self.leave_stuck(offset, &why));
                 if let Some(intent) = intent {
                     self.begin_intent(intent);
                 }
             }
-            // Even a share group keeps them: revoking a permission must not lose messages.
             RelayResult::Denied { offsets, why } => {
                 offsets.into_iter().for_each(|offset| self.leave_stuck(offset, &why));
             }
@@ -203,14 +269,6 @@ impl Queue {
     }
 
     /// Handles a message that no dead-letter topic accepts.
-    fn give_up(&mut self, offset: u64, why: &str) {
-        let is_waiting = self.dead_letters.waiting.contains(&offset);
-        match is_waiting && self.definition.share_group.is_some() {
-            true => self.discard(offset),
-            false => self.leave_stuck(offset, why),
-        }
-    }
-
     fn leave_stuck(&mut self, offset: u64, why: &str) {
         let is_waiting = self.dead_letters.waiting.contains(&offset);
         let Some(failed) = self.failure(offset).filter(|_| is_waiting) else { return };

@@ -58,7 +58,7 @@ impl Queue {
                 && !self.is_changing(*offset)
         });
         let finished = offsets.iter().filter(|offset| self.state.is_finished(**offset));
-        if finished.count() as u64 > self.room() {
+        if finished.count() as u64 > self.reopen_room() {
             return Err(self.too_many_unacknowledged());
         }
         offsets.iter().for_each(|offset| self.reset(*offset));
@@ -112,12 +112,14 @@ impl Queue {
     pub(in crate::queues) fn too_many_unacknowledged(&self) -> BrokerError {
         BrokerError::Overloaded {
             what: "the number of unacknowledged messages in the partition",
-            limit: format!("{} (unacked_max)", self.definition.settings.unacked_max),
+            limit: format!(
+                "{} (unacked_max); let workers finish some, or skip them",
+                self.definition.settings.unacked_max
+            ),
         }
     }
 
-    /// Reopens the original of a dead letter. Call [`Self::set_redriven`] in the same step, so that
-    /// both changes share an entry.
+    /// Reopens the original of a dead letter.
     pub(in crate::queues) fn reopen(&mut self, offset: u64) -> Reopening {
         if !(self.first_retained()..self.context.log.high_watermark).contains(&offset) {
             return Reopening::Gone;
@@ -129,7 +131,7 @@ impl Queue {
         {
             return Reopening::Busy;
         }
-        if self.state.is_finished(offset) && self.room() == 0 {
+        if self.state.is_finished(offset) && self.reopen_room() == 0 {
             return Reopening::Full;
         }
         if self.state.is_finished(offset) || self.is_exhausted(offset) {
@@ -138,7 +140,12 @@ impl Queue {
         Reopening::Open
     }
 
-    /// Returns what redrive has processed, including uncommitted progress.
+    /// Returns whether the message at `offset` precedes the queue's start.
+    pub(in crate::queues) fn predates(&self, offset: u64) -> bool {
+        offset < self.state.start_offset
+    }
+
+    /// Returns the closed dead letters, including uncommitted changes.
     pub(in crate::queues) fn redriven(&self) -> Option<&RedrivenLetters> {
         [&self.pending.redriven, &self.writing.redriven, &self.state.redriven]
             .into_iter()

@@ -93,6 +93,10 @@ impl Service {
             let description = format!("set {:?}, unset {:?}", change.set, change.unset);
             node.set_group_config(change).await?;
             self.audit_change(principal, format!("configuration of group '{group}'"), description);
+            let view = self.node.shared_view();
+            for queue in Vec::from_iter(view.queues.of_share_group(group)) {
+                self.retain_letters_of_queue(Some(principal), queue).await;
+            }
         }
         Ok(changed)
     }

@@ -14,6 +14,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{Node, QueueRetention, QueueSettings, QueueView, TopicView};
 use crate::error::{BrokerError, QueueErrorKind};
+use crate::service::dead_letters::missing_retention;
 use crate::service::{CallError, Service, reject_internal_topic, replication_factor};
 
 /// How much larger than its original a dead letter may be, because of its headers.
@@ -47,6 +48,7 @@ impl Service {
             let settings = queue.overrides.iter().map(|(key, value)| format!(", {key} {value}"));
             let change = format!("created on topic {}{}", queue.topic, String::from_iter(settings));
             self.audit_queue(principal, Operation::CREATE, &queue.name, change);
+            self.retain_letters_of_queue(Some(principal), &queue).await;
         }
         self.started_queue(&queue, is_new).await
     }
@@ -59,6 +61,7 @@ impl Service {
     ) -> Result<v1::QueueServiceCreateResponse, CallError> {
         let creation = self.validate_new_queue(&request).await?;
         let (queue, is_new) = self.store_queue(node, creation, &request).await?;
+        self.retain_letters_of_queue(None, &queue).await;
         self.started_queue(&queue, is_new).await
     }
 
@@ -182,6 +185,9 @@ impl Service {
             self.audit_queue(principal, Operation::ALTER, &name, change);
         }
         let stored = self.queue(&name, before.id)?;
+        if role == Some(DeadLetterRole::Owner) || new.retention != old.retention {
+            self.retain_letters_of_queue(Some(principal), &stored).await;
+        }
         Ok(v1::QueueServiceUpdateResponse { queue: Some(self.queue_message(&stored)) })
     }
 
@@ -242,22 +248,24 @@ impl Service {
         if validate_only {
             return Ok(());
         }
-        match create_dead_letter_topic(&node, name, &*self.queue_topic(queue)?).await {
+        match create_dead_letter_topic(&node, name, queue, &*self.queue_topic(queue)?).await {
             Err(BrokerError::TopicExists { .. }) => Ok(()),
             created => created,
         }
     }
 }
 
-/// Creates a topic that is as durable as `source`, and accepts its largest record.
+/// Creates a topic that is as durable as `source`, keeps records as long, and accepts its largest record.
 async fn create_dead_letter_topic(
     node: &Node,
     name: &str,
+    queue: &QueueView,
     source: &TopicView,
 ) -> Result<(), BrokerError> {
     let record_bytes = TopicConfig::read(&source.config).record_bytes_max as usize;
     let record_bytes = (record_bytes + DEAD_LETTER_HEADER_BYTES).min(LARGE_RECORD_BYTES_MAX);
-    let config = [("max.message.bytes".to_owned(), record_bytes.to_string())].into();
+    let mut config = missing_retention(queue, source, &Default::default());
+    config.insert("max.message.bytes".to_owned(), record_bytes.to_string());
     // With too few nodes for that many replicas, 0 selects the cluster's default.
     let replicas = Some(replication_factor(source));
     let replicas = replicas.filter(|replicas| node.check_new_topic(name, 1, *replicas).is_ok());

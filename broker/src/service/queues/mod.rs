@@ -46,7 +46,11 @@ impl Service {
     }
 
     /// Like [`Self::queue`], but also finds a queue that another node has only just created.
-    async fn find_queue(&self, name: &str, id: QueueId) -> Result<Arc<QueueView>, BrokerError> {
+    pub(super) async fn find_queue(
+        &self,
+        name: &str,
+        id: QueueId,
+    ) -> Result<Arc<QueueView>, BrokerError> {
         match self.queue(name, id) {
             Err(BrokerError::Queue { .. }) => self.node.confirm_metadata().await?,
             found => return found,
@@ -68,7 +72,7 @@ impl Service {
         Ok(queue)
     }
 
-    fn queue_topic(&self, queue: &QueueView) -> Result<Arc<TopicView>, BrokerError> {
+    pub(super) fn queue_topic(&self, queue: &QueueView) -> Result<Arc<TopicView>, BrokerError> {
         self.node.shared_view().topic_of(queue).cloned().ok_or_else(|| {
             let QueueView { name, topic, .. } = queue;
             QueueErrorKind::TopicDeleted.error(format!(
@@ -93,7 +97,13 @@ impl Service {
     }
 
     /// Logs and audits an operator's change.
-    fn audit_queue(&self, principal: &Principal, operation: Operation, name: &str, change: String) {
+    pub(super) fn audit_queue(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        name: &str,
+        change: String,
+    ) {
         tracing::info!(queue = name, user = principal.name(), change, "changed a queue");
         if self.auth_state() != v1::AuthState::Open {
             let resource = Resource::Queue(name);
@@ -112,12 +122,12 @@ fn worker_name<'a>(principal: &'a Principal, chosen: &'a str) -> &'a str {
     [chosen, principal.client_id()].into_iter().find(|name| !name.is_empty()).unwrap_or(identity)
 }
 
-fn invalid(field: &str, why: impl Into<String>) -> BrokerError {
+pub(super) fn invalid(field: &str, why: impl Into<String>) -> BrokerError {
     BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() }
 }
 
 /// Fails if `value` exceeds `max`.
-fn check_max(field: &str, value: usize, max: usize) -> Result<(), BrokerError> {
+pub(super) fn check_max(field: &str, value: usize, max: usize) -> Result<(), BrokerError> {
     match value <= max {
         true => Ok(()),
         false => Err(invalid(field, format!("{value} exceeds the maximum of {max}"))),
@@ -125,7 +135,7 @@ fn check_max(field: &str, value: usize, max: usize) -> Result<(), BrokerError> {
 }
 
 /// Returns a requested count, or `default` for 0.
-fn count_or(requested: u32, default: usize, max: usize) -> Result<usize, BrokerError> {
+pub(super) fn count_or(requested: u32, default: usize, max: usize) -> Result<usize, BrokerError> {
     check_max("count_max", requested as usize, max)?;
     Ok(if requested == 0 { default } else { requested as usize })
 }
@@ -135,7 +145,10 @@ fn parse_offset(field: &str, offset: i64) -> Result<u64, BrokerError> {
 }
 
 /// Returns the one requested partition, or else all.
-fn select_partitions(topic: &TopicView, only: Option<u32>) -> Result<Vec<u32>, BrokerError> {
+pub(super) fn select_partitions(
+    topic: &TopicView,
+    only: Option<u32>,
+) -> Result<Vec<u32>, BrokerError> {
     let partitions = count(topic.partitions.len());
     match only {
         None => Ok((0..partitions).collect()),

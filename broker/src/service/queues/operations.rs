@@ -1,24 +1,19 @@
-//! What operators do to a queue's messages: seek, retry, skip and redrive.
+//! What operators do to a queue's messages: seek, retry and skip.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::TryStreamExt;
 use highwater_proto::internal::call_queue_request::Request;
 use highwater_proto::queue::RECEIPTS_MAX;
 use highwater_proto::v1::{self, position::At};
 
-use super::{check_max, count_or, invalid, parse_offset, select_partitions};
+use super::{check_max, invalid, parse_offset, select_partitions};
 use crate::access::rights::Operation;
-use crate::access::{Principal, Resource, Right};
+use crate::access::{Principal, Resource};
 use crate::cluster::QueueView;
 use crate::error::BrokerError;
 use crate::queues::Selection;
-use crate::service::visible_cluster::count;
 use crate::service::{CallError, Service};
-
-/// After this time, a redrive that has made progress leaves further partitions to the next call.
-const REDRIVE_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn parse_selection(selection: &v1::QueueSelection) -> Result<Selection, BrokerError> {
     check_max("offsets", selection.offsets.len(), RECEIPTS_MAX)?;
@@ -114,50 +109,7 @@ impl Service {
         Ok(changed)
     }
 
-    pub(crate) async fn redrive_queue(
-        &self,
-        principal: &Principal,
-        mut request: v1::QueueServiceRedriveRequest,
-    ) -> Result<v1::QueueServiceRedriveResponse, CallError> {
-        let queue = self.queue_to_operate(principal, &request.queue).await?;
-        let dead_letters = Resource::Topic(&queue.settings.dead_letter_topic);
-        self.authorize(principal, Right::Consume, dead_letters)?;
-        if request.republish {
-            self.authorize(principal, Right::Publish, Resource::Topic(&queue.topic))?;
-        }
-        request.count_max = count(count_or(request.count_max, RECEIPTS_MAX, RECEIPTS_MAX)?);
-        let stop_at = self.clock.monotonic() + REDRIVE_TIME_MAX;
-        let mut total = v1::QueueServiceRedriveResponse::default();
-        let mut outcome = Ok(());
-        for partition in self.partitions_for(&queue, None, false)? {
-            let has_progress = total.reopened + total.republished > 0;
-            if request.count_max == 0 || (has_progress && self.clock.monotonic() >= stop_at) {
-                total.has_more = true;
-                break;
-            }
-            let call = Request::Redrive(request.clone());
-            let part = match self.call_partition(&queue, partition, &call).await {
-                Ok(response) => response.redriven.unwrap_or_default(),
-                Err(error) => {
-                    outcome = Err(error);
-                    break;
-                }
-            };
-            let returned = u32::try_from(part.reopened + part.republished).unwrap_or(u32::MAX);
-            request.count_max = request.count_max.saturating_sub(returned);
-            total.reopened += part.reopened;
-            total.republished += part.republished;
-            total.missing += part.missing;
-            total.lost += part.lost;
-            total.has_more |= part.has_more;
-        }
-        let (reopened, republished) = (total.reopened, total.republished);
-        let change = format!("redrive reopened {reopened} messages and republished {republished}");
-        self.audit_queue(principal, Operation::ALTER, &queue.name, change);
-        outcome.map(|()| total)
-    }
-
-    async fn queue_to_operate(
+    pub(in crate::service) async fn queue_to_operate(
         &self,
         principal: &Principal,
         name: &str,

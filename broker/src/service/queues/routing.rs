@@ -44,7 +44,7 @@ impl Service {
     }
 
     /// Sends `request` to each partition's leader, and yields the responses in the same order.
-    pub(super) fn call_partitions<'a>(
+    pub(in crate::service) fn call_partitions<'a>(
         &'a self,
         queue: &'a QueueView,
         partitions: Vec<u32>,
@@ -55,7 +55,7 @@ impl Service {
     }
 
     /// Sends `request` to a partition's leader, and waits for an election if necessary.
-    pub(super) async fn call_partition(
+    pub(in crate::service) async fn call_partition(
         &self,
         queue: &QueueView,
         partition: u32,
@@ -96,7 +96,8 @@ impl Service {
                     | Request::Skip(_)
                     | Request::Redrive(_)
             )
-        );
+        ) || matches!(&call.request, Some(Request::Letters(step))
+            if step.request.as_ref().is_some_and(|it| it.action() != v1::DeadLetterAction::List));
         let response = self.calls.call_queue(&self.internal_address_of(node)?, call).await;
         response.map_err(if changes_state { from_leader } else { from_peer })
     }
@@ -145,8 +146,12 @@ impl Service {
                 response.changed = partition()?.skip(parse_selection(&selection)?).await?;
             }
             Request::Redrive(redrive) => {
-                let redriven = partition()?.redrive(redrive.count_max, redrive.republish).await?;
+                let redriven =
+                    self.redrive_for_old_node(&*queue()?, call.partition, redrive).boxed().await?;
                 response.redriven = Some(redriven);
+            }
+            Request::Letters(step) => {
+                response.letters = Some(partition()?.process_letters(step).boxed().await?);
             }
         }
         Ok(response)

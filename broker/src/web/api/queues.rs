@@ -8,11 +8,11 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::queue::state_name;
+use highwater_proto::queue::{message_state_name, state_name};
 use highwater_proto::v1;
 use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::listing::page_size;
 use super::topics::{null_keys, settings};
@@ -21,6 +21,7 @@ use crate::web::caller::{Caller, PathParams};
 use crate::web::console::URL_ENCODE_SET;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
+use crate::web::views::Text;
 use crate::web::{Web, forwarded, positions};
 
 const LIST_PARAMETERS: [&str; 3] = ["topic", "from", "max"];
@@ -160,6 +161,47 @@ pub(super) async fn describe(
         workers: described.workers.into_iter().map(worker).collect(),
     };
     Ok(Json(view).into_response())
+}
+
+/// Lists the messages that were delivered but are not finished.
+pub(super) async fn stuck(
+    State(web): State<Arc<Web>>,
+    PathParams(queue): PathParams<String>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let parameters = Parameters::read(query(&uri), &["from", "max"])?;
+    let parse = |text: &str| {
+        let (partition, offset) = text.split_once(':')?;
+        Some(v1::QueueOffset { partition: partition.parse().ok()?, offset: offset.parse().ok()? })
+    };
+    let invalid = || HttpError::invalid("from", "must be the 'next' of the previous page");
+    let request = v1::QueueServiceListStuckRequest {
+        queue,
+        after: parameters.non_empty("from").map(|it| parse(it).ok_or_else(invalid)).transpose()?,
+        count_max: u32::try_from(page_size(&parameters)?).unwrap_or(u32::MAX),
+        ..Default::default()
+    };
+    let page = web.service.list_stuck_messages(&caller.principal, request).await?;
+    let view = |it: &v1::UnfinishedMessage| {
+        json!({
+            "partition": it.partition,
+            "offset": it.offset,
+            "state": message_state_name(it.state()),
+            "key": it.key.as_ref().map(Text::from),
+            "delivery_count": it.delivery_count,
+            "reason": Some(&it.reason).filter(|it| !it.is_empty()),
+            "worker": Some(&it.worker).filter(|it| !it.is_empty()),
+            "until_ms": it.until_ms,
+        })
+    };
+    let last = page.messages.last().filter(|_| page.has_more);
+    let body = json!({
+        "messages": Vec::from_iter(page.messages.iter().map(view)),
+        "partitions_missing": page.partitions_missing,
+        "next": last.map(|it| format!("{}:{}", it.partition, it.offset)),
+    });
+    Ok(Json(body).into_response())
 }
 
 pub(super) async fn create(

@@ -1,8 +1,8 @@
 //! Dead letters as a work list: where each came from, and whether it is waiting or was returned.
 //!
 //! Workers publish failed events to `GROUP.dead-letter`, with the reason and the origin in headers.
-//! Queues write the same headers, but record their redrives themselves, so their letters have no
-//! state here and are not returned.
+//! Queues write the same headers, but record their redrives themselves, so their waiting letters
+//! are listed on the queue's page.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -17,13 +17,15 @@ use parking_lot::Mutex;
 use super::text::{UNKNOWN, excerpt, number};
 use super::{paths, queue_changes};
 pub(super) use crate::service::is_dead_letter_topic as is_topic;
-use crate::service::{Action, LetterCounts, ReturnedLetters, TopicView};
+use crate::service::{Action, LetterCounts, ReturnedLetters, TopicView, add_letter_outcome};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
 
 /// How long a page waits for the state of its letters.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long one request redrives or dismisses letters.
+const PROCESS_TIME_MAX: Duration = Duration::from_secs(20);
 /// With more dead-letter topics than this, a count is reused for [`COUNT_AGE_MAX`].
 const UNCACHED_TOPICS_MAX: usize = 16;
 const COUNT_AGE_MAX: Duration = Duration::from_secs(15);
@@ -138,7 +140,7 @@ pub(super) fn queue_notices(web: &Web, caller: &Caller, queues: &[String]) -> Ma
             div.notice {
                 p {
                     "The queue " a href=(paths::queue(queue, "")) { (queue) } " writes its dead letters here. "
-                    "A redrive delivers each once more, in that queue only. Redriven letters stay in this list."
+                    "A redrive delivers each once more, in that queue only. Redriven letters stay in this list; the queue's page shows which are waiting."
                 }
                 @if web.may(caller, Action::ChangeQueue(queue)) {
                     div.actions { (queue_changes::button(queue, "redrive", None, "Redrive dead letters")) }
@@ -166,7 +168,7 @@ pub(super) fn tabs(
         ),
     ];
     html! {
-        p { "A service failed to process these events. Returning one publishes it to its original partition, where its group processes it again." }
+        p { "A service failed to process these events. Returning one publishes it to its original partition, where its group processes it again. Dismissed letters are listed as returned." }
         @if returned.is_none() {
             p.notice.busy { "It is unknown which letters were returned, because their coordinator did not respond. Reload the page." }
         }
@@ -192,10 +194,39 @@ pub(super) struct WaitingLetters {
 #[derive(Default)]
 pub(in crate::web) struct WaitingCounts(Mutex<HashMap<String, (Option<u64>, Duration)>>);
 
-impl WaitingCounts {
-    pub(super) fn forget(&self, topic_id: &str) {
-        self.0.lock().remove(topic_id);
+/// Repeats the steps of a redrive or a dismissal for as long as a browser waits. The result has a
+/// cursor if letters remain.
+pub(super) async fn process(
+    web: &Web,
+    caller: &Caller,
+    mut request: v1::DeadLetterServiceProcessRequest,
+) -> Result<v1::DeadLetterServiceProcessResponse, HttpError> {
+    web.check_writable()?;
+    let ends_at = web.service.clock.monotonic() + PROCESS_TIME_MAX;
+    let mut total = v1::DeadLetterServiceProcessResponse::default();
+    loop {
+        let step =
+            web.service.process_dead_letters(&caller.principal, &caller.in_flight, request.clone());
+        let step = step.await.map_err(|error| {
+            match total.reopened + total.republished + total.dismissed {
+                0 => HttpError::from(error),
+                done => {
+                    HttpError::from(error).after(&format!("{done} letters were processed before"))
+                }
+            }
+        })?;
+        web.waiting_counts.0.lock().clear();
+        request.cursor.clone_from(&step.cursor);
+        add_letter_outcome(&mut total, step);
+        if request.cursor.is_empty() || web.service.clock.monotonic() >= ends_at {
+            return Ok(v1::DeadLetterServiceProcessResponse { cursor: request.cursor, ..total });
+        }
     }
+}
+
+/// Selects the letter at a partition and offset.
+pub(super) fn single((partition, offset): (u32, i64)) -> v1::DeadLetterRange {
+    v1::DeadLetterRange { partition, start_offset: offset, end_offset: offset.saturating_add(1) }
 }
 
 /// Returns those of `topics` in which letters are or may be waiting, the most letters first.
@@ -205,12 +236,7 @@ pub(super) async fn waiting(
     topics: &[Arc<TopicView>],
 ) -> Vec<WaitingLetters> {
     let now = web.service.clock.monotonic();
-    // A queue records its redrives itself, so its letters would seem to wait forever.
-    let names: BTreeSet<&str> = topics.iter().map(|it| it.name.as_str()).collect();
-    let queues = web.service.dead_letter_queues(&caller.principal, &names);
-    let mut topics = topics.to_vec();
-    topics.retain(|it| !queues.contains_key(it.name.as_str()));
-    let mut outdated = topics.clone();
+    let mut outdated = topics.to_vec();
     {
         let mut recent = web.waiting_counts.0.lock();
         recent.retain(|_, (_, taken_at)| now < *taken_at + COUNT_AGE_MAX);

@@ -36,7 +36,7 @@ const SUCCESS_MESSAGES: [(&str, &str); 3] = [
 ///
 /// The partition is explicit because clients hash keys in different ways. Partitioning a copy by
 /// its key could separate it from the key's other events.
-pub(super) async fn copy(
+async fn copy(
     web: &Web,
     caller: &Caller,
     topic: &str,

@@ -10,6 +10,7 @@ use highwater_proto::v1::{self, QueueMessageState, QueuePartitionState};
 use maud::{Markup, html};
 
 use super::Column::{Number, Text};
+use super::dead_letters::LOOKUP_TIMEOUT;
 use super::queue_changes::{OUTCOMES, button};
 use super::text::{UNKNOWN, duration, excerpt, number, partial_sum, timestamp};
 use super::{PageResult, done, head, paths, table};
@@ -46,6 +47,7 @@ pub(super) async fn show(
     let (counts, now_ms) = (summary.counts.unwrap_or_default(), web.service.clock.wall_ms());
     let sum = |count: u64| partial_sum(count, summary.partitions_missing as usize, number);
     let oldest_ms = described.partitions.iter().filter_map(|it| it.oldest_timestamp_ms).min();
+    let letters = waiting_letters(&web, &caller, &queue, may_change).await;
     let main = html! {
         p.crumbs { a href="/queues" { "Queues" } }
         h1 { (name) }
@@ -65,6 +67,7 @@ pub(super) async fn show(
             @if may_change { (actions(&queue, &counts)) }
             h2 { "Delivered but not finished" }
             (message_table(&queue, &messages, may_change, now_ms))
+            (letters)
             h2 { "Workers" }
             (worker_table(&described.workers))
             @if !described.partitions.is_empty() {
@@ -101,6 +104,56 @@ async fn unfinished(
     }
     messages.truncate(ROWS_MAX);
     Ok(messages)
+}
+
+/// Renders the first waiting dead letters, if the caller may read them.
+async fn waiting_letters(
+    web: &Web,
+    caller: &Caller,
+    queue: &v1::Queue,
+    may_change: bool,
+) -> Markup {
+    let topic = queue.settings.get("dead_letter_topic").map_or("", String::as_str);
+    if queue.is_topic_deleted || !web.may(caller, Action::Consume(topic)) {
+        return html! {};
+    }
+    let request = v1::DeadLetterServiceProcessRequest {
+        action: v1::DeadLetterAction::List.into(),
+        queue: queue.name.clone(),
+        count_max: u32::try_from(ROWS_MAX).unwrap_or(u32::MAX),
+        ..Default::default()
+    };
+    let page = web.service.process_dead_letters(&caller.principal, &caller.in_flight, request);
+    let page = tokio::time::timeout(LOOKUP_TIMEOUT, page).await;
+    let page = page.ok().and_then(Result::ok).unwrap_or_default();
+    let rows = html! {
+        table.stack {
+            (head(&[Text("Letter"), Number("Deliveries"), Text("Last error"), Text("")]))
+            tbody {
+                @for it in &page.letters {
+                    @let (partition, offset) = (it.partition, it.offset);
+                    tr {
+                        th scope="row" { a href=(paths::event(topic, partition, offset)) { (partition) ":" (offset) } }
+                        td.number data-label="Deliveries" { (it.attempts) }
+                        td data-label="Last error" { (it.reason) }
+                        td { @if may_change { div.actions {
+                            (button(&queue.name, "redrive", Some((partition, offset)), "Redrive"))
+                            (button(&queue.name, "dismiss", Some((partition, offset)), "Dismiss…"))
+                        } } }
+                    }
+                }
+            }
+        }
+    };
+    html! {
+        h2 { "Waiting dead letters: " (page.waiting.map_or_else(|| UNKNOWN.to_owned(), number)) }
+        @if page.expired > 0 { p.notice { "Letters that expired while waiting: " (number(page.expired)) "." } }
+        @if may_change && (page.waiting != Some(0) || page.expired > 0) {
+            div.actions { (button(&queue.name, "redrive", None, "Redrive dead letters")) }
+        }
+        @if !page.letters.is_empty() { (table("Waiting dead letters", rows)) }
+        @if !page.cursor.is_empty() { p.none { code { "broker-cli queue dead-letters" } " lists more." } }
+    }
 }
 
 /// Replaces the keys that have a schema with their decoded form.
@@ -182,7 +235,6 @@ fn actions(queue: &v1::Queue, counts: &v1::QueueCounts) -> Markup {
             @if is_paused { (button(&queue.name, "resume", None, "Resume")) }
             @else { (button(&queue.name, "pause", None, "Pause")) }
             @if counts.stuck > 0 { (button(&queue.name, "retry", None, "Retry all stuck")) }
-            @if counts.dead_lettered > 0 { (button(&queue.name, "redrive", None, "Redrive dead letters")) }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The buttons on a queue's page: pause, resume, retry, skip and redrive.
+//! The buttons on a queue's page: pause, resume, retry, skip, redrive and dismiss.
 
 use std::sync::Arc;
 
@@ -8,18 +8,24 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::form::{CONFIRMED, Confirmation, confirm};
-use super::{paths, redirect};
+use super::{dead_letters, paths, redirect, requeue};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 
-pub(super) const OUTCOMES: [(&str, &str); 9] = [
+pub(super) const OUTCOMES: [(&str, &str); 12] = [
     ("paused", "The queue is paused."),
     ("resumed", "The queue delivers again."),
     ("retried", "Ready again, with a full set of deliveries."),
     ("skipped", "The message was skipped."),
     ("unchanged", "Nothing was changed, because no message was in that state any more."),
     ("redriven", "Every dead letter is back in the queue."),
+    ("returned", "The dead letter is back in the queue."),
+    ("dismissed", "The dead letter was dismissed."),
+    (
+        "expired",
+        "Some dead letters had expired. 'broker-cli queue retry' delivers an original that still exists.",
+    ),
     ("more", "Some dead letters are back in the queue. Redrive again for the rest."),
     (
         "missing",
@@ -81,19 +87,30 @@ pub(super) async fn change(
             let request = v1::QueueServiceRetryRequest { queue, selection };
             changed(service.retry_messages(principal, request).await?.count, "retried")
         }
-        ("skip", Some(message)) if fields.text(CONFIRMED).is_none() => {
-            return Ok(ask_to_skip(&web, &caller, &name, message));
+        (action @ ("skip" | "dismiss"), Some(message)) if fields.text(CONFIRMED).is_none() => {
+            return Ok(ask(&web, &caller, &name, action, message));
         }
         ("skip", Some(_)) => {
             let request = v1::QueueServiceSkipRequest { queue, selection };
             changed(service.skip_messages(principal, request).await?.count, "skipped")
         }
-        ("redrive", _) => {
-            let request = v1::QueueServiceRedriveRequest { queue, ..Default::default() };
-            match service.redrive_queue(principal, request).await? {
-                redriven if redriven.has_more => "more",
-                redriven if redriven.missing > 0 => "missing",
-                redriven if redriven.lost > 0 => "lost",
+        (action @ "redrive", letter) | (action @ "dismiss", letter @ Some(_)) => {
+            let request = v1::DeadLetterServiceProcessRequest {
+                action: match action {
+                    "redrive" => v1::DeadLetterAction::Redrive.into(),
+                    _ => v1::DeadLetterAction::Dismiss.into(),
+                },
+                queue,
+                ranges: Vec::from_iter(letter.map(dead_letters::single)),
+                ..Default::default()
+            };
+            match dead_letters::process(&web, &caller, request).await? {
+                done if done.expired > 0 => "expired",
+                done if !done.cursor.is_empty() => "more",
+                done if done.missing > 0 => "missing",
+                done if done.lost > 0 => "lost",
+                done if action == "dismiss" => changed(done.dismissed, "dismissed"),
+                done if letter.is_some() => changed(done.reopened, "returned"),
                 _ => "redriven",
             }
         }
@@ -102,27 +119,34 @@ pub(super) async fn change(
     Ok(redirect(&paths::queue(&name, &format!("?done={outcome}"))))
 }
 
-fn ask_to_skip(
+/// Asks before a message is skipped, or a dead letter dismissed.
+fn ask(
     web: &Web,
     caller: &Caller,
     name: &str,
+    action: &str,
     (partition, offset): (u32, i64),
 ) -> Response {
-    let (title, page) = (format!("Skip message {partition}:{offset}?"), paths::queue(name, ""));
+    let (button, effect) = match action {
+        "skip" => (
+            "Skip message",
+            "The message counts as acknowledged, although no worker has handled it. The event stays in its topic.",
+        ),
+        _ => ("Dismiss dead letter", requeue::DISMISSAL),
+    };
+    let (title, page) = (format!("{button} {partition}:{offset}?"), paths::queue(name, ""));
     let (partition, offset) = (partition.to_string(), offset.to_string());
     let question = Confirmation {
-        effect: html! {
-            p { "The message counts as acknowledged, although no worker has handled it. The event stays in its topic." }
-        },
+        effect: html! { p { (effect) } },
         is_destructive: true,
         action: &page,
         fields: &[
-            ("action", "skip"),
+            ("action", action),
             ("partition", &partition),
             ("offset", &offset),
-            (CONFIRMED, "skip"),
+            (CONFIRMED, action),
         ],
-        button: "Skip message",
+        button,
         cancel: &page,
     };
     let main = html! {

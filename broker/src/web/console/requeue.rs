@@ -1,13 +1,11 @@
-//! The forms that return dead letters: select, confirm, and report the result.
-
-mod sender;
+//! The forms that return or dismiss a group's dead letters: select, confirm, and report the result.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use highwater_proto::v1;
+use highwater_proto::v1::{self, DeadLetterAction};
 use maud::{Markup, html};
 
 use super::Column::Text;
@@ -21,13 +19,14 @@ use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::{Web, positions};
-use sender::{LETTERS_MAX, Outcome, Sender};
 
 /// The most letters that can be selected at once.
 const SELECTED_MAX: usize = 200;
 const REASON_CHARS: usize = 160;
 /// The id of the form that the checkboxes belong to.
 const SELECTION_FORM: &str = "selected-letters";
+pub(super) const DISMISSAL: &str =
+    "A dismissed letter stops waiting, although no worker has handled it. It stays in its topic.";
 
 fn path(topic: &str) -> String {
     paths::topic(topic, "/return")
@@ -63,7 +62,10 @@ pub(super) fn buttons(
             form.letter-actions id=(SELECTION_FORM) method="get" action=(path(&topic.name)) hidden[!is_needed] {
                 label.check hidden { input type="checkbox"; "Select this page" }
                 button { "Return selected" }
-                @if may_return_all { a.button href={ (path(&topic.name)) "?all=true" } { "Return all waiting" } }
+                @if may_return_all {
+                    button name="dismiss" value="true" { "Dismiss selected" }
+                    a.button href={ (path(&topic.name)) "?all=true" } { "Return all waiting" }
+                }
             }
         }
     }
@@ -83,17 +85,22 @@ pub(super) fn link(topic: &str, partition: u32, offset: i64, state: Option<Lette
 pub(super) fn report(parameter: &str) -> Markup {
     let numbers: Option<Vec<i64>> =
         parameter.split('-').map(|it| it.parse::<u32>().ok().map(i64::from)).collect();
-    let Some(&[returned, rejected, more]) = numbers.as_deref() else { return html! {} };
+    let Some(&[returned, rejected, more, ref rest @ ..]) = numbers.as_deref() else {
+        return html! {};
+    };
+    let [dismissed, expired] = <[i64; 2]>::try_from(rest).unwrap_or_default();
     html! {
         p.notice .good[rejected + more == 0] .busy[rejected + more != 0] role="status" {
             (count(returned, "event")) " returned."
+            @if dismissed > 0 { " " (count(dismissed, "letter")) " dismissed." }
+            @if expired > 0 { " Up to " (count(expired, "letter")) " expired while waiting." }
             @if rejected > 0 {
                 " " (count(rejected, "event")) " could not be returned: the original partition is unknown, "
-                "was deleted or rejected them. Trim this topic to discard them. "
+                "was deleted or rejected them. Dismiss them, or trim this topic. "
                 "A queue's letters are never returned here: redrive them."
             }
             @if more > 0 { " More are waiting: return all again." }
-            @if returned + rejected + more == 0 { " None of them was waiting any more." }
+            @if returned + rejected + more + dismissed == 0 { " None of them was waiting any more." }
         }
     }
 }
@@ -127,12 +134,29 @@ pub(super) async fn ask(
         .unwrap_or_default()
         .split('&')
         .partition(|it| it.starts_with("letter="));
-    let parameters = Parameters::read(others.join("&").as_bytes(), &["all", "again"])?;
+    let parameters = Parameters::read(others.join("&").as_bytes(), &["all", "again", "dismiss"])?;
     let selected = selected.join("&");
     let selected: Vec<String> =
         form_urlencoded::parse(selected.as_bytes()).map(|(_, it)| it.into_owned()).collect();
     let is_again = parameters.boolean("again")?;
     let returned = web.service.returned_letters(&caller.principal, &topic).await?;
+    let (action, cancel) = (path(&topic), paths::topic(&topic, ""));
+    if parameters.boolean("dismiss")? {
+        let letters = parse_letters(selected.iter().map(String::as_str))?;
+        let question = Confirmation {
+            effect: html! { p { "Selected letters: " (number(letters.len())) ". " (DISMISSAL) } },
+            is_destructive: true,
+            action: &action,
+            fields: &[
+                ("topic_id", returned.topic_id()),
+                ("letters", &selected.join(" ")),
+                ("dismiss", "true"),
+            ],
+            button: "Dismiss",
+            cancel: &cancel,
+        };
+        return Ok(web.topic_task(&caller, &topic, "Dismiss dead letters", confirm(&question)));
+    }
     let (due, list, (field, selection)) = if parameters.boolean("all")? && selected.is_empty() {
         let mut end = web.service.cursor(&caller.principal, &topic, None, positions::end()).await?;
         let partitions = web.service.get_topic(&caller.principal, &topic).await?.partitions;
@@ -157,11 +181,7 @@ pub(super) async fn ask(
             "Other consumers of that topic receive it a second time."
         }
         @if is_again { p { "This includes letters that were returned before." } }
-        @if due.is_some_and(|due| due > LETTERS_MAX as u64) {
-            p { "One request returns about " (number(LETTERS_MAX)) ", the oldest first. Repeat it for the rest." }
-        }
     };
-    let (action, cancel) = (path(&topic), paths::topic(&topic, ""));
     let again = if is_again { "true" } else { "false" };
     let question = Confirmation {
         effect,
@@ -220,14 +240,15 @@ async fn preview(
     Ok((due, list))
 }
 
-/// Returns the letters in the field `letters`, or else all waiting ones.
+/// Returns or dismisses the letters in the field `letters`, or else all waiting ones.
 pub(super) async fn many(
     State(web): State<Arc<Web>>,
     PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let fields = web.read_form(request, &["topic_id", "letters", "until", "again"]).await?;
+    let fields =
+        web.read_form(request, &["topic_id", "letters", "until", "again", "dismiss"]).await?;
     let letters =
         fields.text("letters").map(|it| parse_letters(it.split_whitespace())).transpose()?;
     let until = fields.non_empty("until").map(|it| read_cursor(&topic, "until", it)).transpose()?;
@@ -235,28 +256,39 @@ pub(super) async fn many(
     if letters.is_none() && is_again {
         return Err(HttpError::invalid("again", "applies only to selected letters"));
     }
-    let mut sender = Sender::begin(&web, &caller, &topic).await?;
-    if fields.non_empty("topic_id").is_some_and(|id| id != sender.returned.topic_id()) {
+    let current = web.service.get_topic(&caller.principal, &topic).await?.id;
+    if fields.non_empty("topic_id").is_some_and(|id| id != current) {
         return Err(HttpError::invalid("topic_id", "the topic was deleted and created again"));
     }
-    let sent = async {
-        let Some(letters) = letters else { return sender.send_all(until).await };
-        for (partition, offset) in letters {
-            if is_again || !sender.returned.contains(partition, offset) {
-                let record = lookup::find(&web, &caller, &topic, partition, offset).await?;
-                sender.send(vec![(partition, record)]).await?;
-            }
-        }
-        Ok(true)
+    let before =
+        |(partition, end_offset)| v1::DeadLetterRange { partition, start_offset: 0, end_offset };
+    let ranges: Option<Vec<_>> = match letters {
+        Some(letters) => Some(letters.into_iter().map(dead_letters::single).collect()),
+        None => until.map(|it| it.next.into_iter().filter(|it| it.1 > 0).map(before).collect()),
     };
-    let is_complete = sent.await.map_err(|error| match sender.outcome.returned {
-        0 => error,
-        done => {
-            error.after(&format!("{done} were returned before this error; return the rest again"))
-        }
-    })?;
-    let (Outcome { returned, rejected, .. }, more) = (&sender.outcome, u8::from(!is_complete));
-    Ok(redirect(&paths::topic(&topic, &format!("?returned={returned}-{rejected}-{more}"))))
+    if ranges.as_ref().is_some_and(Vec::is_empty) {
+        return Err(HttpError::invalid("until", "precedes every letter"));
+    }
+    let mut request = redrive(&topic, ranges.unwrap_or_default(), is_again);
+    if fields.boolean("dismiss")? {
+        request.set_action(DeadLetterAction::Dismiss);
+    }
+    let done = dead_letters::process(&web, &caller, request).await?;
+    let more = u8::from(!done.cursor.is_empty());
+    let mut query = format!("?returned={}-{}-{more}", done.republished, done.rejected);
+    if done.dismissed + done.expired > 0 {
+        query += &format!("-{}-{}", done.dismissed, done.expired);
+    }
+    Ok(redirect(&paths::topic(&topic, &query)))
+}
+
+fn redrive(
+    topic: &str,
+    ranges: Vec<v1::DeadLetterRange>,
+    again: bool,
+) -> v1::DeadLetterServiceProcessRequest {
+    let (action, topic) = (DeadLetterAction::Redrive.into(), topic.to_owned());
+    v1::DeadLetterServiceProcessRequest { action, topic, ranges, again, ..Default::default() }
 }
 
 /// Returns one letter, whatever its state, and redirects to the copy.
@@ -266,12 +298,13 @@ pub(super) async fn one(
     caller: Caller,
     _: Request,
 ) -> Result<Response, HttpError> {
-    let mut sender = Sender::begin(&web, &caller, &topic).await?;
+    web.check_writable()?;
     let record = lookup::find(&web, &caller, &topic, partition, offset).await?;
-    sender.send(vec![(partition, record)]).await?;
-    let Outcome { last_copy, last_rejection, .. } = std::mem::take(&mut sender.outcome);
-    let unexplained = || HttpError::invalid("event", "was not returned");
-    let (topic, partition, offset) =
-        last_copy.ok_or_else(|| last_rejection.unwrap_or_else(unexplained))?;
+    let request = redrive(&topic, vec![dead_letters::single((partition, offset))], true);
+    let done = dead_letters::process(&web, &caller, request).await?;
+    let (Origin { topic, .. }, v1::QueueOffset { partition, offset }) =
+        Origin::from_headers(&record).zip(done.last_copy).ok_or_else(|| {
+            HttpError::invalid("event", format!("was not returned: {}", done.rejection))
+        })?;
     Ok(redirect(&format!("{}?done=returned", paths::event(&topic, partition, offset))))
 }

@@ -48,19 +48,26 @@ fn is_allowed<T>(outcome: Result<T, Status>) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_permission_allows_exactly_its_calls() {
     let (secured, _) = start_secured().await;
-    let cases: [(&[&str], &str); 7] = [
+    let cases: [(&[&str], &str); 8] = [
+        (&["see queue *", "consume topic *"], "list get stuck letters"),
         (&["consume topic *", "admin topic *", "consume group *", "admin group *"], ""),
         (&["consume queue other", "consume topic orders"], ""),
         (&["see queue charges"], "list get stuck"),
         (&["consume queue char*"], "list get stuck"),
         (&["consume queue *", "consume topic orders"], "list get stuck receive http settle work"),
         (&["admin queue charges"], "list get stuck update seek retry skip"),
-        (&["admin queue *", "consume topic *"], "list get stuck update seek retry skip redrive"),
+        (
+            &["admin queue *", "consume topic *"],
+            "list get stuck update seek retry skip redrive letters dismiss",
+        ),
     ];
     let all = || v1::QueueSelection { all_stuck: true, ..Default::default() };
     for (index, (permissions, expected)) in cases.into_iter().enumerate() {
         let (queue, key) = user(&secured, &format!("user-{index}"), permissions).await;
         let by_http = http(&secured, &key, "POST", "/v1/queues/charges/receive", "").await;
+        let letters = async |method, body| {
+            http(&secured, &key, method, "/v1/queues/charges/dead-letters", body).await.code != 403
+        };
         let outcomes = [
             ("list", !queue.list().await.unwrap().is_empty()),
             ("get", is_allowed(queue.get().await)),
@@ -74,6 +81,8 @@ async fn each_permission_allows_exactly_its_calls() {
             ("retry", is_allowed(queue.retry(all()).await)),
             ("skip", is_allowed(queue.skip(all()).await)),
             ("redrive", queue.redrive().await.err().is_none_or(|it| reason(&it) != "NOT_ALLOWED")),
+            ("letters", letters("GET", "").await),
+            ("dismiss", letters("POST", r#"{"action":"dismiss"}"#).await),
         ];
         let allowed: Vec<&str> = outcomes.iter().filter(|it| it.1).map(|it| it.0).collect();
         assert_eq!(allowed.join(" "), expected, "{permissions:?}");

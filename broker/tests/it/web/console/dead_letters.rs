@@ -102,3 +102,49 @@ async fn letters_that_another_program_commits_count_as_returned() {
         .await;
     assert_eq!(letters(&site, "waiting").await, ["0:2"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn api_and_console_agree_on_dismissed_and_repeated_letters() {
+    const API: &str = "/v1/topics/billing.dead-letter/dead-letters";
+    let site = site_with_letters(&[0]).await;
+    let client = site.rust_client().await;
+    // A worker has crashed between a letter and its commit.
+    for reason in ["first", "second"] {
+        let mut letter = Record::new("failed");
+        letter.timestamp_ms = Some(1);
+        let headers = [
+            ("group", "billing"),
+            ("topic", "orders"),
+            ("partition", "1"),
+            ("offset", "4"),
+            ("reason", reason),
+        ];
+        for (name, value) in headers {
+            letter = letter.with_header(format!("dead-letter-{name}"), value);
+        }
+        publish(&client, TOPIC, letter).await;
+    }
+    assert_eq!(site.page_of(API).await["waiting"], 3);
+    let question = site.page(&format!("{RETURN}?letter=0:0&dismiss=true")).await;
+    let done = site.submit(RETURN, &format!("{}&dismiss=true", answer(&question))).await;
+    assert!(site.page(&done).await.contains("1 letter dismissed"));
+    let page = site.page_of(&format!("{API}?max=1")).await;
+    assert_eq!([&page["waiting"], &page["letters"][0]["original_offset"]], [2, 4]);
+    let page = site.page_of(&format!("{API}?from={}", page["next"].as_str().unwrap())).await;
+    assert!(page["letters"][0]["reason"] == "second" && page["next"].is_null(), "{page}");
+
+    let post = async |fields: &str| {
+        let body = format!(r#"{{"action":"redrive"{fields}}}"#);
+        site.send_request("POST", API, "content-type: application/json\r\n", &body).await
+    };
+    for invalid in [r#","letters":[]"#, r#","from":"x""#, r#","again":true"#, r#","max":0"#] {
+        assert_eq!(post(invalid).await.code, 400, "{invalid}");
+    }
+    let step = post("").await.json();
+    assert_eq!([&step["republished"], &step["dismissed"]], [1, 1]);
+    assert!(letters(&site, "waiting").await.is_empty());
+
+    client.admin().delete_group(&format!("{TOPIC}.returned")).await.unwrap();
+    assert_eq!(post(r#","letters":["0:1-2"]"#).await.json()["republished"], 1, "after a reset");
+    assert_eq!(copies(&site).await, ["1:0", "1:1"]);
+}

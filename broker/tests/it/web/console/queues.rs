@@ -33,6 +33,7 @@ async fn page_names_the_message_that_blocks_its_key_and_skips_it_after_a_questio
     {
         assert!(page.contains(part), "{part} is not in {page}");
     }
+    assert_eq!(site.page_of("/v1/queues/charges/stuck").await["messages"][0]["key"], "<i>7");
     let skip = "action=skip&partition=0&offset=0";
     let question = site.send_request("POST", PAGE, "", skip).await;
     assert!(question.code == 200 && question.body.contains("Skip message 0:0?"), "{question:?}");
@@ -51,9 +52,15 @@ async fn dead_letters_are_redriven_from_the_page_of_their_queue() {
     let (clients, queue) = (site.broker.clients(), Queue::new(&site.broker.clients()));
     clients.create_topic(TOPIC, 1).await;
     queue.create(&[]).await.unwrap();
-    clients.publish(TOPIC, 0, &["a"]).await;
-    queue.settle(SettleAction::Reject, &queue.take(1).await).await;
-    queue.until_counts(|counts| counts.dead_lettered == 1).await;
+    clients.publish(TOPIC, 0, &["a", "b"]).await;
+    queue.settle(SettleAction::Reject, &queue.take(2).await).await;
+    queue.until_counts(|counts| counts.dead_lettered == 2).await;
+    let dismiss = "action=dismiss&partition=0&offset=1&confirmed=dismiss";
+    assert_eq!(site.submit(PAGE, dismiss).await, format!("{PAGE}?done=dismissed"));
+    assert_eq!(site.page_of("/v1/queues/charges/dead-letters").await["waiting"], 1);
+    for (page, count) in [(PAGE, "Waiting dead letters: 1"), ("/", "1 waiting")] {
+        until(count, || async { site.page(page).await.contains(count) }).await;
+    }
     assert!(site.page("/topics/charges.dead-letter").await.contains(&format!("href=\"{PAGE}\"")));
     for (action, outcome) in [("pause", "paused"), ("redrive", "redriven"), ("resume", "resumed")] {
         let next = site.submit(PAGE, &format!("action={action}")).await;

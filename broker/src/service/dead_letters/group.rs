@@ -1,0 +1,291 @@
+//! The steps of consumer groups: publishes letters to their original partition, and then records
+//! them as returned.
+//!
+//! A copy keeps its headers, which make the workers of other groups skip it. Its idempotency key
+//! covers an interruption before it is recorded, and a concurrent request to another node.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use highwater_proto::internal::{ProcessLetters, ProcessedLetters};
+use highwater_proto::v1::{self, DeadLetterAction, position::At};
+use prost::Message as _;
+use ring::digest::{Context, SHA256};
+
+use super::{Outcome, Request, ReturnedLetters, STEP_TIME_MAX};
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::groups::requeue_group_of;
+use crate::net::InFlight;
+use crate::queues::{describe_letter, letters_done, record_view, selected_letters};
+use crate::service::queues::invalid;
+use crate::service::{CallError, Isolation, Service, offset_range, wire_offset};
+
+/// The letters that are read at a time.
+const PAGE_LETTERS: u32 = 500;
+/// The errors that concern one letter, and do not end a redrive.
+const REJECTIONS: [&str; 5] =
+    ["UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "INVALID_BATCH", "INVALID_ARGUMENT", "TOO_LARGE"];
+
+impl Service {
+    pub(super) fn authorize_group_letters(
+        &self,
+        principal: &Principal,
+        request: &Request,
+    ) -> Result<(), BrokerError> {
+        let is_single = |it: &v1::DeadLetterRange| it.end_offset - it.start_offset == 1;
+        let are_single = !request.ranges.is_empty() && request.ranges.iter().all(is_single);
+        let group = requeue_group_of(&request.topic);
+        match request.action() {
+            DeadLetterAction::List => Ok(()),
+            DeadLetterAction::Redrive if are_single => Ok(()),
+            _ => self.authorize(principal, Right::Consume, Resource::Group(&group)),
+        }
+    }
+
+    /// Counts the waiting and the expired letters.
+    pub(super) async fn count_group_letters(
+        &self,
+        principal: &Principal,
+        request: &Request,
+    ) -> Result<Outcome, CallError> {
+        let topics = [request.topic.as_str()].into();
+        // Only a queue knows which of its letters are waiting.
+        if !self.dead_letter_queues(principal, &topics).is_empty() {
+            return Ok(Outcome::default());
+        }
+        let mut returned = self.returned_letters(principal, &request.topic).await?;
+        let partitions = self.get_topic(principal, &request.topic).await?.partitions;
+        let counts = self.count_letters(principal, &returned, &partitions).await;
+        let waiting = counts.filter(|_| request.group.is_empty()).map(|it| it.waiting);
+        let expire =
+            |it: &v1::Partition| Some(returned.expire(it.partition, offset_range(it)?.start));
+        let expired = partitions.iter().filter_map(expire).sum();
+        Ok(Outcome { waiting, expired, ..Default::default() })
+    }
+
+    /// Performs a step in one partition of the dead-letter topic.
+    pub(super) async fn group_step(
+        &self,
+        principal: &Principal,
+        in_flight: &InFlight,
+        partition: u32,
+        step: ProcessLetters,
+    ) -> Result<ProcessedLetters, CallError> {
+        let request = step.request.unwrap_or_default();
+        if selected_letters(&request.ranges, partition).is_empty() {
+            return Ok(ProcessedLetters::default());
+        }
+        let is_list = request.action() == DeadLetterAction::List;
+        // Below feature level 6, no idempotency key separates concurrent requests.
+        let _guard = match is_list {
+            true => None,
+            false => Some(self.redrives.locks.lock(&request.topic).await),
+        };
+        let topic = self.node.topic(&request.topic, &step.topic_id)?;
+        let mut returned = self.fetch_returned(&topic).await?;
+        if !is_list && returned.epoch(partition) == 0 {
+            returned.propose_epoch(partition, self.clock.wall_ms().unsigned_abs());
+            self.store_returned_letters(principal, &returned).await?;
+            returned = self.fetch_returned(&topic).await?;
+        }
+        let mut pass = Pass {
+            service: self,
+            principal,
+            in_flight,
+            request: &request,
+            partition,
+            returned,
+            ends_at: self.clock.monotonic() + STEP_TIME_MAX,
+            position: wire_offset(step.from_offset),
+            outcome: Outcome::default(),
+        };
+        let has_more = match pass.run().await {
+            // The next step reports the error, if it persists.
+            Err(_) if letters_done(&pass.outcome) > 0 => true,
+            stopped => stopped?,
+        };
+        if !is_list {
+            self.store_returned_letters(principal, &pass.returned).await?;
+        }
+        let next_offset = has_more.then_some(pass.position.cast_unsigned());
+        Ok(ProcessedLetters { outcome: Some(pass.outcome), next_offset })
+    }
+}
+
+/// One step's pass over a partition's letters.
+struct Pass<'a> {
+    service: &'a Service,
+    principal: &'a Principal,
+    in_flight: &'a InFlight,
+    request: &'a Request,
+    partition: u32,
+    returned: ReturnedLetters,
+    ends_at: Duration,
+    /// The first offset that has not been examined.
+    position: i64,
+    outcome: Outcome,
+}
+
+impl Pass<'_> {
+    /// Returns whether a limit ended the pass before its last letter.
+    async fn run(&mut self) -> Result<bool, CallError> {
+        let selected = selected_letters(&self.request.ranges, self.partition);
+        for range in Vec::from_iter(selected.ranges()) {
+            let end = wire_offset(range.end);
+            self.position = self.next_due(self.position.max(wire_offset(range.start)));
+            while self.position < end {
+                if self.is_late() || self.process_page(end).await? {
+                    return Ok(true);
+                }
+                self.position = self.next_due(self.position);
+            }
+        }
+        Ok(false)
+    }
+
+    fn next_due(&self, from: i64) -> i64 {
+        if self.request.again { from } else { self.returned.next_waiting(self.partition, from) }
+    }
+
+    fn is_late(&self) -> bool {
+        self.service.clock.monotonic() >= self.ends_at
+    }
+
+    /// Processes some letters before `end`, and returns whether it has reached a limit.
+    async fn process_page(&mut self, end: i64) -> Result<bool, CallError> {
+        let Self { service, principal, request, partition, position, .. } = *self;
+        let fetch = v1::FetchRequest {
+            topic: request.topic.clone(),
+            topic_id: self.returned.topic_id().to_owned(),
+            partition,
+            position: Some(v1::Position { at: Some(At::Offset(position)) }),
+            // One more shows how far the gap after the last letter reaches.
+            records_max: u32::try_from(end - position).unwrap_or(u32::MAX).min(PAGE_LETTERS) + 1,
+            ..Default::default()
+        };
+        let (page, _memory) = match service.fetch(principal, fetch, Isolation::Committed).await {
+            Ok(fetched) => fetched,
+            Err(error) => {
+                self.position = error.log_start_above(position).ok_or(error)?;
+                self.outcome.expired += self.returned.expire(partition, self.position);
+                return Ok(false);
+            }
+        };
+        self.outcome.expired += self.returned.expire(partition, page.log_start_offset);
+        // A letter is closed together with the markers and gaps around it.
+        let (mut due, mut start) = (Vec::new(), position);
+        let mut records = page.records.into_iter().peekable();
+        while let Some(record) = records.next_if(|it| it.offset < end) {
+            let next = records.peek().map_or(page.next_offset, |it| it.offset);
+            let offsets = std::mem::replace(&mut start, next)..next;
+            let letter = describe_letter(partition, &record_view(record.clone()));
+            let is_own = request.group.is_empty() || ["", &request.group].contains(&&*letter.group);
+            if is_own && self.next_due(record.offset) == record.offset {
+                due.push((letter, record, offsets));
+            }
+        }
+        if request.action() == DeadLetterAction::Redrive {
+            let valid = due.iter().filter(|it| self.destination(&it.0).is_ok());
+            service.check_may_publish(principal, valid.map(|it| &it.0.original_topic))?;
+        }
+        for (letter, record, offsets) in due {
+            let is_late = self.position > position && self.is_late();
+            if is_late || letters_done(&self.outcome) >= request.count_max.into() {
+                return Ok(true);
+            }
+            if request.action() == DeadLetterAction::List {
+                if self.check_not_of_queue(&letter).is_ok() {
+                    self.outcome.letters.push(letter);
+                }
+            } else {
+                self.returned.check_room(partition, offsets.clone())?;
+                match self.close(&letter, record).await {
+                    Ok(()) => self.returned.insert(partition, offsets.clone()),
+                    Err(error) if REJECTIONS.contains(&error.reason()) => {
+                        self.outcome.rejected += 1;
+                        self.outcome.rejection = error.to_string();
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            self.position = offsets.end;
+        }
+        // Without progress, the rest is behind an open transaction.
+        self.position = if page.next_offset > position { page.next_offset.min(end) } else { end };
+        Ok(false)
+    }
+
+    /// Fails for a queue's letter, whose state only that queue has.
+    fn check_not_of_queue(&self, letter: &v1::DeadLetter) -> Result<(), BrokerError> {
+        let (topic, group, origin) = (&self.request.topic, &letter.group, &letter.original_topic);
+        if !self.service.is_letter_of_queue(self.principal, topic, group, origin) {
+            return Ok(());
+        }
+        let why = format!("belongs to queue '{group}'; redrive that queue, or dismiss it there");
+        Err(invalid("letter", why))
+    }
+
+    /// Returns the position of a letter's original, if a copy may be published there.
+    fn destination(&self, letter: &v1::DeadLetter) -> Result<v1::QueueOffset, BrokerError> {
+        self.check_not_of_queue(letter)?;
+        let (topic, origin) = (&self.request.topic, &letter.original_topic);
+        let original = letter.original.filter(|_| !origin.is_empty() && origin != topic);
+        original.ok_or_else(|| {
+            invalid("letter", "has no headers that name another topic as its origin")
+        })
+    }
+
+    /// Dismisses a letter, or publishes its copy.
+    async fn close(
+        &mut self,
+        letter: &v1::DeadLetter,
+        record: v1::FetchedRecord,
+    ) -> Result<(), CallError> {
+        if self.request.action() == DeadLetterAction::Dismiss {
+            self.check_not_of_queue(letter)?;
+            self.outcome.dismissed += 1;
+            return Ok(());
+        }
+        let original = self.destination(letter)?;
+        let v1::FetchedRecord { timestamp_ms, key, value, headers, .. } = record;
+        let event =
+            v1::Record { key, value, headers: Vec::new(), timestamp_ms: Some(timestamp_ms) };
+        let idempotency_key = Some(self.idempotency_key(letter, original.offset, &event));
+        let copy = v1::Record { headers, ..event };
+        let bytes = Some(copy.encoded_len() as u64);
+        let permit =
+            self.service.begin_publish(self.principal, &letter.original_topic, bytes).await?;
+        let conditions = (!self.request.again && !permit.predates_conditions())
+            .then(|| v1::PublishConditions { idempotency_key, ..Default::default() });
+        let records = vec![(Some(original.partition), copy)];
+        match permit.publish_if(self.in_flight, records, conditions).await {
+            Ok(published) if !published.is_duplicate => {
+                let position = |&(partition, offset)| v1::QueueOffset { partition, offset };
+                self.outcome.last_copy = published.positions.first().map(position);
+                self.outcome.republished += 1;
+            }
+            // Another letter of the same event may give another reason in its headers.
+            Err(failed) if failed.error.reason() != "ID_REUSED" => return Err(failed.error),
+            _ => self.outcome.dismissed += 1,
+        }
+        Ok(())
+    }
+
+    /// Returns a key that all letters of one group and event share. A worker that crashes before it
+    /// commits writes a second one.
+    fn idempotency_key(
+        &self,
+        letter: &v1::DeadLetter,
+        original: i64,
+        event: &v1::Record,
+    ) -> String {
+        let (id, epoch) = (self.returned.topic_id(), self.returned.epoch(self.partition));
+        let offset = if letter.group.is_empty() { letter.offset } else { original };
+        let mut hash = Context::new(&SHA256);
+        hash.update(format!("{id} {epoch} {offset} {}\n", letter.group).as_bytes());
+        hash.update(&event.encode_to_vec());
+        format!("redrive-{}", URL_SAFE_NO_PAD.encode(hash.finish()))
+    }
+}

@@ -1,0 +1,126 @@
+//! Which dead letters are waiting, when a redrive ends, and how long letters are kept.
+
+use highwater_client::dead_letters::Letters;
+use highwater_client::{Admin, Client};
+use highwater_proto::v1::{self, SettleAction, position::At};
+
+use super::client::*;
+use crate::harness::*;
+
+struct Fixture {
+    broker: TestBroker,
+    admin: Admin,
+    queue: Queue,
+}
+
+fn all() -> Letters {
+    Letters::of_queue(QUEUE)
+}
+
+impl Fixture {
+    /// Starts a queue that has dead-lettered `count` jobs.
+    async fn start(count: usize) -> Self {
+        let broker = TestBroker::start().await;
+        let client = Client::connect(&broker.broker.client_addr().to_string()).await.unwrap();
+        let (clients, queue) = (broker.clients(), Queue::new(&broker.clients()));
+        clients.create_topic(TOPIC, 1).await;
+        queue.create(&[]).await.unwrap();
+        clients.publish(TOPIC, 0, &vec!["job"; count]).await;
+        let fixture = Self { broker, admin: client.admin(), queue };
+        fixture.settle(SettleAction::Reject, count).await;
+        fixture
+    }
+
+    async fn settle(&self, action: SettleAction, count: usize) {
+        assert!(self.queue.settle(action, &self.queue.take(count).await).await.is_empty());
+        self.queue.until_counts(|it| it.dead_lettering == 0).await;
+    }
+
+    /// Returns the jobs of the waiting letters.
+    async fn waiting(&self) -> Vec<i64> {
+        let (mut jobs, mut next) = (Vec::new(), Some(all()));
+        while let Some(letters) = next {
+            let step = self.admin.dead_letters(letters).await.unwrap();
+            jobs.extend(step.letters.into_iter().map(|it| it.original.unwrap().2));
+            next = step.next;
+        }
+        jobs
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_command_that_decides_a_job_closes_its_letter() {
+    let it = Fixture::start(8).await;
+    let job = |offset| v1::QueueSelection { offsets: vec![offset], ..Default::default() };
+    it.queue.seek(At::Offset(7)).await.unwrap();
+    assert_eq!(it.queue.retry(job(1)).await.unwrap(), 1);
+    assert_eq!(it.queue.skip(job(2)).await.unwrap(), 1);
+    assert_eq!(it.admin.dismiss(all().range(0, 2..4)).await.unwrap().dismissed, 1);
+    assert_eq!(it.admin.redrive(all().range(0, 5..7).limit(1)).await.unwrap().reopened, 1);
+    it.settle(SettleAction::Acknowledge, 3).await;
+    assert_eq!(it.waiting().await, [0, 4, 6]);
+    let (first, second) = tokio::join!(it.admin.redrive(all()), it.admin.redrive(all()));
+    assert_eq!(first.unwrap().reopened + second.unwrap().reopened, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn loop_on_has_more_ends_although_the_jobs_fail_again() {
+    let it = Fixture::start(3).await;
+    for has_more in [true, true, false] {
+        let step = it.admin.redrive_queue(QUEUE, 1, false).await.unwrap();
+        assert_eq!((step.reopened, step.has_more), (1, has_more));
+        it.settle(SettleAction::Reject, 1).await;
+    }
+    assert_eq!(it.waiting().await, [0, 1, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letters_of_an_earlier_queue_return_only_on_request() {
+    let it = Fixture::start(2).await;
+    it.queue.delete().await.unwrap();
+    it.queue.create(&[]).await.unwrap();
+    it.settle(SettleAction::Acknowledge, 1).await;
+    assert_eq!(it.queue.redrive().await.unwrap(), Default::default());
+    it.settle(SettleAction::Reject, 1).await;
+    assert_eq!(it.waiting().await, [1]);
+    assert_eq!(it.admin.redrive(all().range(0, 0..1).again(true)).await.unwrap().reopened, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_letters_are_reported_once() {
+    let it = Fixture::start(4).await;
+    it.admin.dismiss(all().limit(1)).await.unwrap();
+    let (name, to) = (DEAD_LETTERS.to_owned(), position(At::Offset(3)));
+    let trim = v1::TopicServiceTrimRequest { name, partition: 0, to };
+    it.broker.clients().topics().trim(trim).await.unwrap();
+    let step = it.admin.redrive(all()).await.unwrap();
+    assert_eq!((step.reopened, step.expired), (1, 2));
+    it.settle(SettleAction::Reject, 1).await;
+    it.admin.delete_topic(DEAD_LETTERS).await.unwrap();
+    for lost in [1, 0] {
+        assert_eq!(it.queue.redrive().await.unwrap().lost, lost);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retention_of_letters_follows_their_topic() {
+    const OF_GROUP: &str = "billing.dead-letter";
+    let Fixture { broker, admin, queue } = &Fixture::start(1).await;
+    let kept = async |topic| admin.get_topic(topic).await.unwrap().config["retention.ms"].clone();
+    queue.update(&[("retention", "hold")], &[]).await.unwrap();
+    assert_eq!(kept(DEAD_LETTERS).await, (14 * 86_400_000).to_string());
+
+    let clients = broker.clients();
+    for topic in [OF_GROUP, "other.dead-letter"] {
+        clients.create_topic(topic, 1).await;
+    }
+    let offsets = vec![v1::CommittedOffset { topic: TOPIC.into(), ..Default::default() }];
+    let commit = v1::CommitOffsetsRequest { group: "billing".into(), offsets };
+    until("a commit", || async { clients.groups().commit_offsets(commit.clone()).await.is_ok() })
+        .await;
+    admin.update_topic(TOPIC, map(&[("retention.ms", "-1")]), []).await.unwrap();
+    assert_eq!([kept(DEAD_LETTERS).await, kept(OF_GROUP).await], ["-1", "-1"]);
+    assert_ne!(kept("other.dead-letter").await, "-1");
+    queue.update(&[("dead_letter_topic", "other.dead-letter")], &[]).await.unwrap();
+    assert_eq!(kept("other.dead-letter").await, "-1");
+}

@@ -7,6 +7,7 @@ mod acl;
 mod backup;
 mod cluster;
 mod condition;
+mod dead_letters;
 mod queue;
 mod schedule;
 mod schema;
@@ -27,6 +28,7 @@ pub(crate) use access::{Auth, ClientArgs, ClientQuota, Key, Quota, RightArgs, Us
 pub(crate) use acl::Acl;
 pub(crate) use backup::{Backup, CreateBackup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
+pub(crate) use dead_letters::{GroupLetterArgs, LetterArgs};
 pub(crate) use queue::{ConsumeQueue, MessageArgs, Queue};
 pub(crate) use schedule::{Schedule, ScheduleArgs};
 pub(crate) use schema::{Schema, SchemaFile, SchemaImport};
@@ -355,6 +357,18 @@ pub(crate) enum Group {
         #[arg(long)]
         wait: bool,
     },
+    /// List the dead letters that are waiting.
+    DeadLetters(GroupLetterArgs),
+    /// Publish waiting dead letters to their original partitions. Workers of other groups skip them.
+    Redrive {
+        #[command(flatten)]
+        group: GroupLetterArgs,
+        /// Also return selected letters that are not waiting. Their jobs may have succeeded.
+        #[arg(long, requires = "ranges")]
+        again: bool,
+    },
+    /// Give up on waiting dead letters, so that no redrive returns them.
+    Dismiss(GroupLetterArgs),
 }
 
 #[derive(Debug, Args)]

@@ -6,6 +6,7 @@ mod apply;
 mod backup;
 pub(crate) mod cluster;
 mod consume;
+mod dead_letters;
 mod diagnosis;
 mod export;
 mod finalize;

@@ -94,6 +94,11 @@ impl Failure {
         self
     }
 
+    /// Returns the message, without the hint.
+    pub(crate) fn message(&self) -> &str {
+        &self.message
+    }
+
     /// Returns the process exit code.
     pub(crate) fn exit_code(&self) -> u8 {
         self.exit as u8

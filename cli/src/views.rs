@@ -32,8 +32,8 @@ pub(crate) use access::{
 pub(crate) use blocking::BlockingView;
 pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
 pub(crate) use queue::{
-    CountsView, MessageView, QueueDescriptionView, QueueListView, QueuePartitionView, QueueView,
-    RedriveView, SeekView, SelectionView, StuckView,
+    CountsView, LetterView, MessageView, QueueDescriptionView, QueueListView, QueuePartitionView,
+    QueueView, RedriveView, SeekView, SelectionView, StuckView,
 };
 pub(crate) use schedule::ScheduleView;
 pub(crate) use schema::{

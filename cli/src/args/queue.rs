@@ -1,13 +1,13 @@
 //! The `queue` subcommands, and the options of `consume --queue`.
 
-use std::num::{NonZeroU64, NonZeroUsize};
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand};
 use highwater_client::queue::MessageState;
 
-use super::{OutputArgs, parse_pair};
+use super::{LetterArgs, OutputArgs, parse_pair};
 use crate::failure::Failure;
 use crate::output::parse_duration;
 use crate::position::Position;
@@ -97,18 +97,32 @@ pub(crate) enum Queue {
     Retry(MessageArgs),
     /// Acknowledge messages that no worker has finished.
     Skip(MessageArgs),
+    /// List the dead letters that are waiting.
+    DeadLetters {
+        /// Queue name.
+        name: String,
+        #[command(flatten)]
+        letters: LetterArgs,
+    },
     /// Return dead letters to their queue, oldest first. Other readers do not see them again.
     Redrive {
         /// Queue name.
         name: String,
-        /// Return at most this many.
-        #[arg(short = 'n', long)]
-        count: Option<NonZeroU64>,
+        #[command(flatten)]
+        letters: LetterArgs,
         /// If an original was deleted, publish its dead letter to the topic, for every reader.
         #[arg(long)]
         republish: bool,
+        /// Also return selected letters that are not waiting. Their jobs may have succeeded.
+        #[arg(long, requires = "ranges")]
+        again: bool,
+    },
+    /// Give up on waiting dead letters, so that no redrive returns them.
+    Dismiss {
+        /// Queue name.
+        name: String,
         #[command(flatten)]
-        out: OutputArgs,
+        letters: LetterArgs,
     },
     /// Delete a queue and its state. Its topic and its dead-letter topic remain.
     Delete {

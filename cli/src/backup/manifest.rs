@@ -112,6 +112,17 @@ pub(crate) struct SavedQueue {
     pub(crate) share_group_config: BTreeMap<String, String>,
     /// By partition number. A partition that was added during the run has no entry.
     pub(crate) partitions: Vec<SavedProgress>,
+    /// Absent if the run does not know which dead letters were waiting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) closed_letters: Option<ClosedLetters>,
+}
+
+/// The parts of a dead-letter topic in which no letter of a queue was waiting.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct ClosedLetters {
+    pub(crate) topic_id: String,
+    /// Each is a partition, a first offset, and the offset after the last.
+    pub(crate) ranges: Vec<(u32, i64, i64)>,
 }
 
 /// The finished messages of a queue's partition: those in `start_offset..end_offset` that are not

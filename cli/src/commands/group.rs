@@ -1,4 +1,4 @@
-//! The `group` subcommands: `list`, `describe`, `lag`, `reset-offsets` and `delete`.
+//! The `group` subcommands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::try_join;
 use highwater_client::{Admin, GroupMember, Start, reason};
 
-use super::Session;
+use super::{Session, dead_letters};
 use crate::args::{Group, Reset};
 use crate::env;
 use crate::failure::{Exit, Failure};
@@ -25,6 +25,11 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
             let (group, blocking) = session.with_timeout(&context, described).await?;
             output::show(session.format(out), &GroupView::from(group).held_by(blocking), describe)
         }
+        Group::DeadLetters(group) => dead_letters::list(session, group.all(), &group.letters).await,
+        Group::Redrive { group, again } => {
+            dead_letters::redrive(session, group.all().again(again), &group.letters).await
+        }
+        Group::Dismiss(group) => dead_letters::dismiss(session, group.all(), &group.letters).await,
         Group::Lag { name, out } => {
             let admin = session.connect().await?.admin();
             output::show(session.format(out), &complete_lag(session, &admin, &name).await?, lag)

@@ -4,26 +4,26 @@ mod tables;
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
-use std::num::{NonZeroU64, NonZeroUsize};
+use std::num::NonZeroUsize;
 
+use highwater_client::dead_letters::Letters;
 use highwater_client::queue::{MessageFilter, MessageSelection, NewQueue, Queue};
 use highwater_client::{Admin, Code, reason};
 
-use super::{Session, report};
+use super::{Session, dead_letters, report};
 use crate::args::{self, MessageArgs, OutputArgs};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, confirm, notice};
 use crate::position::Position;
 use crate::views::{
-    QueueDescriptionView, QueueListView, QueueView, RedriveView, SeekView, SelectionView, StuckView,
+    QueueDescriptionView, QueueListView, QueueView, SeekView, SelectionView, StuckView,
 };
 
 /// The feature level from which a cluster has queues.
 const FEATURE_LEVEL: u32 = 6;
-/// The most messages that brokers list in one page, and redrive in one call.
+/// The most messages that brokers list in one page.
 const PAGE_MESSAGES_MAX: u32 = 1_000;
-const REDRIVE_MESSAGES_MAX: u32 = 10_000;
 
 pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<(), Failure> {
     use args::Queue as Command;
@@ -61,6 +61,9 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
                     .hint("'broker-cli queue alter --help' lists them"));
             }
             let admin = session.connect().await?.admin();
+            if set.iter().map(|(key, _)| key).chain(&unset).any(|key| key == "dead_letter_topic") {
+                dead_letters::warn_if_waiting(&admin, &name).await;
+            }
             let changed = admin.update_queue(&name, set, unset);
             let queue = session.with_timeout(&format!("changing '{name}'"), changed).await?;
             report(session, out, &QueueView::from(queue), &format!("changed queue {name}"))
@@ -91,8 +94,15 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let summary = format!("skipped {count} message(s)");
             report(session, messages.out, &SelectionView { count }, &summary)
         }
-        Command::Redrive { name, count, republish, out } => {
-            redrive(session, &name, count.map_or(u64::MAX, NonZeroU64::get), republish, out).await
+        Command::DeadLetters { name, letters } => {
+            dead_letters::list(session, Letters::of_queue(name), &letters).await
+        }
+        Command::Redrive { name, letters, republish, again } => {
+            let all = Letters::of_queue(name).republish(republish).again(again);
+            dead_letters::redrive(session, all, &letters).await
+        }
+        Command::Dismiss { name, letters } => {
+            dead_letters::dismiss(session, Letters::of_queue(name), &letters).await
         }
         Command::Delete { name } => delete(session, &name).await,
     }
@@ -201,65 +211,13 @@ async fn seek(
     })
 }
 
-/// Returns up to `count` dead letters. The timeout applies to each call.
-async fn redrive(
-    session: &Session,
-    name: &str,
-    count: u64,
-    republish: bool,
-    out: OutputArgs,
-) -> Result<(), Failure> {
-    let admin = session.connect().await?.admin();
-    let mut total = RedriveView::default();
-    loop {
-        let remaining = count.saturating_sub(total.reopened + total.republished);
-        if remaining == 0 {
-            break;
-        }
-        let step = u32::try_from(remaining).unwrap_or(u32::MAX).min(REDRIVE_MESSAGES_MAX);
-        let returned = total.reopened + total.republished;
-        let context = match returned {
-            0 => "redriving".to_owned(),
-            _ => format!("redriving, after {returned} dead letter(s) were returned"),
-        };
-        let step =
-            session.with_timeout(&context, admin.redrive_queue(name, step, republish)).await?;
-        total.reopened += step.reopened;
-        total.republished += step.republished;
-        total.lost += step.lost;
-        // Each call counts the letters without an original again.
-        total.missing = step.missing;
-        if !step.has_more {
-            break;
-        }
-    }
-    let RedriveView { reopened, republished, missing, lost } = total;
-    let summary = match republished {
-        0 => format!("returned {reopened} dead letter(s) to queue {name}"),
-        _ => format!(
-            "returned {reopened} dead letter(s) to queue {name}, and republished {republished}"
-        ),
-    };
-    report(session, out, &total, &summary)?;
-    if missing > 0 {
-        notice(&format!(
-            "warning: the originals of {missing} dead letter(s) were deleted; --republish publishes those again"
-        ));
-    }
-    if lost > 0 {
-        notice(&format!(
-            "warning: {lost} dead letter(s) cannot be returned: their originals were deleted before they could be copied"
-        ));
-    }
-    Ok(())
-}
-
 async fn delete(session: &Session, name: &str) -> Result<(), Failure> {
     let mut loss = format!("deletes queue '{name}'");
     if !output::is_interactive() {
         confirm(session.yes, &loss)?;
     }
     let admin = session.connect().await?.admin();
+    dead_letters::warn_if_waiting(&admin, name).await;
     let context = format!("deleting '{name}'");
     if !session.yes {
         if let Some(counts) =

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_client::dead_letters::Letter;
 use highwater_client::queue::{
     Queue, QueueCounts, QueueDescription, QueueListing, QueueMessage, QueuePartition,
     UnfinishedMessage,
@@ -180,6 +181,46 @@ pub(crate) struct RedriveView {
     pub(crate) republished: u64,
     pub(crate) missing: u64,
     pub(crate) lost: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) dismissed: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) expired: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) rejected: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+/// A waiting dead letter of a queue or a group.
+#[derive(Debug, Serialize)]
+pub(crate) struct LetterView {
+    partition: u32,
+    offset: i64,
+    key: Option<Text>,
+    original_topic: Option<String>,
+    original_partition: Option<u32>,
+    original_offset: Option<i64>,
+    group: String,
+    attempts: u32,
+    reason: String,
+}
+
+impl From<Letter> for LetterView {
+    fn from(letter: Letter) -> Self {
+        Self {
+            partition: letter.partition,
+            offset: letter.offset,
+            key: letter.key.as_ref().map(Text::from),
+            original_partition: letter.original.as_ref().map(|it| it.1),
+            original_offset: letter.original.as_ref().map(|it| it.2),
+            original_topic: letter.original.map(|it| it.0),
+            group: letter.group,
+            attempts: letter.attempts,
+            reason: letter.reason,
+        }
+    }
 }
 
 /// One message, as `consume --queue` prints it.

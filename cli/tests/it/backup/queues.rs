@@ -114,3 +114,31 @@ fn finished_queue_does_not_delete_the_messages_of_another() {
     }
     assert_eq!(cluster.run_ok(&["export"]).matches("retention: acknowledged").count(), 8);
 }
+
+#[test]
+fn restored_queue_redrives_only_the_letters_that_were_waiting() {
+    let cluster = start(&[], "a:0\na:1\na:2\n");
+    let path = &backup_path(&cluster);
+    consume(&cluster, "jobs", &["-n", "3", "--reject"]);
+    wait_for_dead_letters(&cluster, 3);
+    cluster.run_ok(&["queue", "dismiss", "jobs", "--letter", "0:0"]);
+    cluster.run_ok(&["queue", "redrive", "jobs", "--letter", "0:2-9"]);
+    assert_eq!(consume(&cluster, "jobs", &["-n", "1"]), "2\n");
+    cluster.run_ok(&["backup", "create", path]);
+    // This letter's job is not in the backup, and an equal one takes its offset.
+    cluster.produce(&["produce", "orders"], b"3\n");
+    consume(&cluster, "jobs", &["-n", "1", "--reject"]);
+    wait_for_dead_letters(&cluster, 4);
+    for (deleted, restored) in [(&["orders"][..], "orders"), (&["orders", "jobs.dead-letter"], "*")]
+    {
+        for topic in deleted {
+            cluster.run_ok(&["topic", "delete", topic, "--yes"]);
+        }
+        cluster.run_ok(&["backup", "restore", path, "--topics", restored]);
+        cluster.produce(&["produce", "orders"], b"3\n");
+        assert_eq!(consume(&cluster, "jobs", &["-n", "1"]), "3\n");
+        let waiting = cluster.json(&["queue", "dead-letters", "jobs", "-o", "json"]);
+        assert_eq!(waiting[0]["original_offset"], 1);
+        assert_eq!(cluster.json(&["queue", "redrive", "jobs", "-o", "json"])["reopened"], 1);
+    }
+}

@@ -4,19 +4,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt, TryStreamExt};
+use highwater_client::dead_letters::Letters;
 use highwater_client::queue::{Queue, QueueProgress};
 use highwater_client::{Admin, TopicListing, reason};
 
-use crate::backup::manifest::{PartitionCopy, Run, SavedProgress, SavedQueue};
+use crate::backup::manifest::{ClosedLetters, PartitionCopy, Run, SavedProgress, SavedQueue};
 use crate::commands::Session;
-use crate::commands::backup::CONCURRENT_REQUESTS;
+use crate::commands::backup::{CONCURRENT_REQUESTS, warn};
+use crate::commands::dead_letters::all_steps;
 use crate::commands::queue::{definitions_if_supported, share_group_configs, share_group_of};
 use crate::failure::Failure;
 
 /// The queues of a run, and the configurations of all share groups.
 pub(super) struct Snapshot {
     /// Each with the progress of its partitions.
-    queues: Vec<(Queue, Vec<QueueProgress>)>,
+    queues: Vec<(Queue, Vec<QueueProgress>, Option<ClosedLetters>)>,
     share_groups: BTreeMap<String, BTreeMap<String, String>>,
 }
 
@@ -28,7 +30,7 @@ impl Snapshot {
         };
         self.queues
             .iter()
-            .map(|(queue, _)| queue)
+            .map(|(queue, ..)| queue)
             .filter(trims)
             .map(|queue| queue.topic_id.clone())
             .collect()
@@ -43,16 +45,18 @@ pub(super) async fn read(
     topics: &[TopicListing],
 ) -> Result<Snapshot, Failure> {
     let ids: BTreeSet<&str> = topics.iter().map(|topic| topic.id.as_str()).collect();
-    let progress = async |Queue { name, .. }| {
+    let progress = async |queue: Queue| {
+        // In the other order, a job that is redriven meanwhile would be both finished and closed.
+        let (name, closed) = (&queue.name, closed_letters(session, admin, &queue).await);
         let context = format!("reading queue '{}'", name.escape_debug());
-        match session.with_timeout(&context, admin.queue_progress(&name)).await {
+        match session.with_timeout(&context, admin.queue_progress(name)).await {
             Err(failure)
                 if failure.has_reason(reason::UNKNOWN_QUEUE)
                     || failure.has_reason(reason::QUEUE_TOPIC_DELETED) =>
             {
                 Ok(None)
             }
-            snapshot => snapshot.map(Some),
+            snapshot => snapshot.map(|(queue, progress)| Some((queue, progress, closed))),
         }
     };
     let mut queues = definitions_if_supported(session, admin).await?;
@@ -63,9 +67,45 @@ pub(super) async fn read(
     Ok(Snapshot { queues: queues.into_iter().flatten().collect(), share_groups })
 }
 
+/// Reads which of a queue's dead letters no longer wait. A run is still useful without that.
+async fn closed_letters(session: &Session, admin: &Admin, queue: &Queue) -> Option<ClosedLetters> {
+    let name = queue.settings.get("dead_letter_topic")?;
+    let read = async {
+        let topic = session
+            .with_timeout("reading the dead-letter topic", admin.get_complete_topic(name))
+            .await?;
+        let mut ranges = Vec::new();
+        for partition in topic.partitions.iter().filter(|it| it.high_watermark > 0) {
+            let (number, end) = (partition.partition, partition.high_watermark);
+            let letters = Letters::of_queue(&queue.name).range(number, 0..end);
+            let listed =
+                all_steps(session, "listing", letters, async |it| admin.dead_letters(it).await);
+            let waiting: BTreeSet<i64> = listed.await?.letters.iter().map(|it| it.offset).collect();
+            let starts = [0].into_iter().chain(waiting.iter().map(|offset| offset + 1));
+            let between = starts.zip(waiting.iter().copied().chain([end]));
+            ranges
+                .extend(between.filter(|it| it.0 < it.1).map(|(start, end)| (number, start, end)));
+        }
+        Ok::<_, Failure>(ClosedLetters { topic_id: topic.id, ranges })
+    };
+    match read.await {
+        Ok(closed) => Some(closed).filter(|it| !it.ranges.is_empty()),
+        Err(failure) => {
+            if queue.dead_letter_topic().is_some() && !failure.has_reason(reason::UNKNOWN_TOPIC) {
+                let name = queue.name.escape_debug();
+                warn(format!(
+                    "not saved: which dead letters of queue '{name}' are waiting: {}",
+                    failure.message()
+                ));
+            }
+            None
+        }
+    }
+}
+
 /// Adds the queues whose topics the run has.
 pub(super) fn add(run: &mut Run, Snapshot { queues, share_groups }: Snapshot) {
-    for (Queue { name, topic, topic_id, overrides, .. }, partitions) in queues {
+    for (Queue { name, topic, topic_id, overrides, .. }, partitions, closed_letters) in queues {
         let Some(copy) = run.topics.get(&topic).filter(|it| it.id == topic_id) else { continue };
         let save = |(progress, copy): (QueueProgress, _)| {
             let QueueProgress { start_offset, end_offset, unfinished, .. } = progress;
@@ -74,7 +114,8 @@ pub(super) fn add(run: &mut Run, Snapshot { queues, share_groups }: Snapshot) {
         let partitions = partitions.into_iter().zip(&copy.partitions).map(save).collect();
         let share_group_config =
             share_groups.get(share_group_of(&name)).cloned().unwrap_or_default();
-        let saved = SavedQueue { topic, config: overrides, share_group_config, partitions };
+        let saved =
+            SavedQueue { topic, config: overrides, share_group_config, partitions, closed_letters };
         run.queues.insert(name, saved);
     }
 }

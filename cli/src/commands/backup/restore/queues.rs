@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_client::dead_letters::Letters;
 use highwater_client::queue::{MessageSelection, NewQueue, Queue};
 use highwater_client::{Admin, Start, reason};
 
@@ -10,6 +11,8 @@ use super::plan::{Job, Plan, Progress};
 use super::queue_settings::{self, PAUSED, RETENTION};
 use super::select::SelectedQueue;
 use super::settings::Config;
+use crate::commands::backup::warn;
+use crate::commands::dead_letters::all_steps;
 use crate::commands::queue::{
     definitions_if_supported, has_queues, share_group_configs, share_group_of,
 };
@@ -140,7 +143,7 @@ impl Restorer<'_> {
             if existing.get(&queue.name).is_some_and(|found| found.is_topic_deleted) {
                 self.session.with_timeout(&context, self.admin.delete_queue(&queue.name)).await?;
             }
-            self.restore_queue(&context, job, queue).await?;
+            self.restore_queue(&context, plan, job, queue).await?;
         }
         Ok(())
     }
@@ -163,6 +166,7 @@ impl Restorer<'_> {
     async fn restore_queue(
         &self,
         context: &str,
+        plan: &Plan,
         job: &Job,
         queue: &SelectedQueue,
     ) -> Result<(), Failure> {
@@ -183,13 +187,56 @@ impl Restorer<'_> {
         if !set.is_empty() {
             session.with_timeout(context, admin.update_queue(name, set, [])).await?;
         }
-        for (number, progress) in partitions().filter(|(_, it)| it.end_offset > it.start_offset) {
+        // The seek also gives the queue the dead letters of its finished messages (ADR 67).
+        for (number, progress) in partitions() {
             let seek = admin.seek_queue(name, Some(number), Start::Offset(progress.end_offset));
             session.with_timeout(context, seek).await?;
+        }
+        self.close_letters(context, plan, &created, queue).await?;
+        for (number, progress) in partitions() {
             for offsets in progress.unfinished.chunks(MessageSelection::OFFSETS_MAX) {
                 let selection =
                     MessageSelection::offsets(offsets.iter().copied()).partition(number);
                 session.with_timeout(context, admin.retry_messages(name, selection)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Dismisses the letters that were not waiting, if the queue has their topic or a copy of it.
+    async fn close_letters(
+        &self,
+        context: &str,
+        plan: &Plan,
+        created: &Queue,
+        queue: &SelectedQueue,
+    ) -> Result<(), Failure> {
+        let Self { session, admin, .. } = self;
+        let (Some(closed), Some(name)) =
+            (&queue.saved.closed_letters, created.settings.get("dead_letter_topic"))
+        else {
+            return Ok(());
+        };
+        let is_copy = |job: &Job| job.topic.name == *name && job.topic.copy.id == closed.topic_id;
+        if !plan.jobs.iter().any(is_copy) {
+            let found = session.with_timeout(context, admin.get_topic(name)).await;
+            if !found.is_ok_and(|it| it.id == closed.topic_id) {
+                return Ok(());
+            }
+        }
+        for ranges in closed.ranges.chunks(Letters::RANGES_MAX) {
+            let add = |it: Letters, &(partition, start, end)| it.range(partition, start..end);
+            let letters = ranges.iter().fold(Letters::of_queue(&queue.name), add);
+            let lasting = [reason::UNIMPLEMENTED, reason::NOT_ALLOWED, reason::INVALID_ARGUMENT];
+            match all_steps(session, "closing", letters, async |it| admin.dismiss(it).await).await {
+                Err(failure) if lasting.iter().any(|it| failure.has_reason(it)) => {
+                    warn(format!(
+                        "{context}: redriven letters are waiting again: {}",
+                        failure.message()
+                    ));
+                    break;
+                }
+                dismissed => drop(dismissed?),
             }
         }
         Ok(())

@@ -1,0 +1,148 @@
+//! The `dead-letters`, `redrive` and `dismiss` subcommands of `queue` and `group`. The timeout
+//! applies to each step.
+
+use std::time::Duration;
+
+use highwater_client::dead_letters::{Letter, LetterStep, Letters};
+use highwater_client::{Admin, AdminError, reason};
+
+use super::{Session, report};
+use crate::args::LetterArgs;
+use crate::failure::Failure;
+use crate::output::{self, confirm, notice, or_dash};
+use crate::views::{LetterView, RedriveView, SelectionView};
+
+/// The longest that a change waits for a warning about it.
+const WARNING_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Performs all steps of an action, and returns their sum.
+pub(super) async fn all_steps(
+    session: &Session,
+    doing: &str,
+    letters: Letters,
+    step: impl AsyncFn(Letters) -> Result<LetterStep, AdminError>,
+) -> Result<LetterStep, Failure> {
+    let (mut total, mut next) = (LetterStep::default(), Some(letters));
+    while let Some(letters) = next {
+        let context = match total.reopened + total.republished + total.dismissed {
+            0 => format!("{doing} dead letters"),
+            done => format!("{doing} dead letters, after {done} were done"),
+        };
+        let step = session.with_timeout(&context, step(letters)).await?;
+        total.letters.extend(step.letters);
+        total.reopened += step.reopened;
+        total.republished += step.republished;
+        total.dismissed += step.dismissed;
+        total.missing += step.missing;
+        total.lost += step.lost;
+        total.expired += step.expired;
+        total.rejected += step.rejected;
+        total.rejection = step.rejection.or(total.rejection);
+        next = step.next;
+    }
+    Ok(total)
+}
+
+pub(super) async fn list(
+    session: &Session,
+    all: Letters,
+    args: &LetterArgs,
+) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    let total =
+        all_steps(session, "listing", args.select(all), async |it| admin.dead_letters(it).await)
+            .await?;
+    warn(&total);
+    let row = |it: &Letter| {
+        let original = it.original.as_ref();
+        [
+            format!("{}:{}", it.partition, it.offset),
+            or_dash(
+                original.map(|(topic, partition, offset)| format!("{topic} {partition}:{offset}")),
+            ),
+            or_dash(it.key.as_deref().map(String::from_utf8_lossy)),
+            it.attempts.to_string(),
+            it.reason.clone(),
+        ]
+    };
+    let views: Vec<_> = total.letters.iter().cloned().map(LetterView::from).collect();
+    output::show(session.format(args.out), &views, |_| {
+        let headings = ["letter", "original", "key", "attempts", "reason"];
+        output::table(&headings, total.letters.iter().map(row))
+    })
+}
+
+pub(super) async fn redrive(
+    session: &Session,
+    all: Letters,
+    args: &LetterArgs,
+) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    let total =
+        all_steps(session, "redriving", args.select(all), async |it| admin.redrive(it).await);
+    let hint = "repeat the command once workers have made room";
+    let total = total.await.map_err(|failure| failure.hint_if(reason::OVERLOADED, hint))?;
+    warn(&total);
+    let LetterStep { reopened, republished, missing, lost, dismissed, expired, rejected, .. } =
+        total;
+    let mut summary = format!("returned {} dead letter(s)", reopened + republished);
+    if republished > 0 {
+        summary += &format!(", {republished} of them as new events");
+    }
+    if dismissed > 0 {
+        summary += &format!(", and closed {dismissed} whose jobs had been returned before");
+    }
+    let view = RedriveView { reopened, republished, missing, lost, dismissed, expired, rejected };
+    report(session, args.out, &view, &summary)
+}
+
+pub(super) async fn dismiss(
+    session: &Session,
+    all: Letters,
+    args: &LetterArgs,
+) -> Result<(), Failure> {
+    if args.ranges.is_empty() {
+        confirm(session.yes, "gives up on the waiting dead letters")?;
+    }
+    let admin = session.connect().await?.admin();
+    let total =
+        all_steps(session, "dismissing", args.select(all), async |it| admin.dismiss(it).await)
+            .await?;
+    warn(&total);
+    let count = total.dismissed;
+    report(
+        session,
+        args.out,
+        &SelectionView { count },
+        &format!("dismissed {count} dead letter(s)"),
+    )
+}
+
+/// Warns if a queue has waiting letters, before a change that leaves them behind.
+pub(super) async fn warn_if_waiting(admin: &Admin, queue: &str) {
+    let listed = tokio::time::timeout(
+        WARNING_WAIT_MAX,
+        admin.dead_letters(Letters::of_queue(queue).limit(1)),
+    );
+    if matches!(listed.await, Ok(Ok(step)) if !step.letters.is_empty()) {
+        notice(
+            "warning: dead letters are waiting; deleting the queue or changing its dead-letter topic leaves them behind (see 'queue redrive --again')",
+        );
+    }
+}
+
+fn warn(total: &LetterStep) {
+    let why = total.rejection.as_deref().unwrap_or_default().escape_debug();
+    let warnings = [
+        (total.missing, "keep waiting: their originals were deleted; --republish publishes them"),
+        (
+            total.lost,
+            "cannot be returned: their originals were deleted before they could be copied",
+        ),
+        (total.expired, "expired or were deleted while they were waiting"),
+        (total.rejected, &format!("were rejected, and keep waiting: {why}")),
+    ];
+    for (count, what) in warnings.into_iter().filter(|(count, _)| *count > 0) {
+        notice(&format!("warning: {count} dead letter(s) {what}"));
+    }
+}

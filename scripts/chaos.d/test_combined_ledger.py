@@ -130,6 +130,10 @@ class QueueTest(Case):
         self.assert_finds(queue("bca", rejected="a", letters="a"))
         self.assert_finds(queue("bc", rejected="a", letters="a"), "jobs were never handled (1): a@0:0")
 
+    def test_redrive_of_a_finished_job_is_found(self):
+        found = queue("bca", rejected="a", letters="a", finished="a")
+        self.assert_finds(found, "acknowledged jobs were delivered again (1): a")
+
     def test_dead_letter_needs_a_rejection_of_its_own(self):
         self.assert_finds(queue("abc", letters="a"), "dead letters exceed their rejections (1): a")
         self.assert_finds(queue("abc", rejected="a", letters="aa"), "dead letters exceed their rejections (1): a")

@@ -22,7 +22,11 @@ logger = logging.getLogger(__name__)
 def main() -> None:
     cli, folder, promtool = map(Path, sys.argv[1:4])
     seed, rate, deadline_s = map(int, sys.argv[4:])
-    logging.basicConfig(filename=folder / "workload.log", level=logging.INFO, format="%(asctime)s %(message)s")
+    logging.basicConfig(
+        filename=folder / "workload.log",
+        level=logging.INFO,
+        format="%(asctime)s %(message)s",
+    )
     workload = Workload(Cluster(cli, folder), promtool, seed, rate, deadline_s)
     for line in sys.stdin:
         logger.info("command: %s", line.strip())

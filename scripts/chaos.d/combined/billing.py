@@ -26,23 +26,45 @@ class Billing(Feature):
             self.create_topic(topic, "segment.ms=60s")
 
     def command(self, worker: str) -> list[str]:
-        return [sys.executable, "-B", "-m", "combined.billing_worker", worker, json.dumps(self.client.kafka_settings())]
+        return [
+            sys.executable,
+            "-B",
+            "-m",
+            "combined.billing_worker",
+            worker,
+            json.dumps(self.client.kafka_settings()),
+        ]
 
     def processes(self) -> Mapping[str, Callable[[], list[str]]]:
         return {it: partial(self.command, it) for it in ("billing-1", "billing-2")}
 
     def unfinished(self) -> Iterable[str]:
         partitions = self.operator.query("group", "lag", "billing")["partitions"]
-        yield from violation("the group is behind (see billing-*.log)", (it for it in partitions if it["lag"] != 0))
-        yield from compare("the list of open transactions", self.operator.query("transaction", "list", "--open"), [])
+        yield from violation(
+            "the group is behind (see billing-*.log)",
+            (it for it in partitions if it["lag"] != 0),
+        )
+        yield from compare(
+            "the list of open transactions",
+            self.operator.query("transaction", "list", "--open"),
+            [],
+        )
 
     def verify(self, logs: Logs) -> Iterable[str]:
         outputs = [it for topic, kind in OUTPUTS.items() for it in logs.of(topic, kind)]
-        expected = (output_for(it.event, kind) for it in logs.read("orders") for kind in OUTPUTS.values())
+        expected = (
+            output_for(it.event, kind)
+            for it in logs.read("orders")
+            for kind in OUTPUTS.values()
+        )
         yield from check_outputs(expected, outputs)
         yield from self.ledger.check_kept(outputs)
         self.ledger.observe(outputs, time.monotonic())
 
     def figures(self, metrics: Metrics) -> Iterable[str]:
         yield from self.compare_lag(metrics, "billing", 0)
-        yield from compare("highwater_transactions_open", metrics.total("highwater_transactions_open"), 0)
+        yield from compare(
+            "highwater_transactions_open",
+            metrics.total("highwater_transactions_open"),
+            0,
+        )

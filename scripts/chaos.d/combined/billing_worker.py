@@ -42,14 +42,22 @@ def to_event(message: Message) -> Event:
     return Event(name.decode(), (message.key() or b"").decode(), message.value())
 
 
-def write_outputs(consumer: Consumer, orders: Mapping[Position, Event], producer: Producer) -> bool:
+def write_outputs(
+    consumer: Consumer, orders: Mapping[Position, Event], producer: Producer
+) -> bool:
     for order in orders.values():
         for topic, kind in OUTPUTS.items():
             output = output_for(order, kind)
             producer.produce(topic, output.value, output.key, headers={"id": output.id})
     ends = {it.partition: it.offset + 1 for it in sorted(orders)}
     offsets = [TopicPartition("orders", *it) for it in ends.items()]
-    retry(partial(producer.send_offsets_to_transaction, offsets, consumer.consumer_group_metadata()))
+    retry(
+        partial(
+            producer.send_offsets_to_transaction,
+            offsets,
+            consumer.consumer_group_metadata(),
+        )
+    )
     # An abort discards what has not been sent, and readers would have nothing to skip.
     producer.flush()
     return random.random() >= ABORT_PROBABILITY
@@ -61,7 +69,9 @@ def assign(consumer: Consumer, partitions: list[TopicPartition]) -> None:
     for it in committed:
         if it.error:
             raise KafkaException(it.error)
-    consumer.assign([TopicPartition(it.topic, it.partition, max(it.offset, 0)) for it in committed])
+    consumer.assign(
+        [TopicPartition(it.topic, it.partition, max(it.offset, 0)) for it in committed]
+    )
 
 
 def run(name: str, settings: Mapping[str, Any]) -> None:
@@ -80,7 +90,9 @@ def run(name: str, settings: Mapping[str, Any]) -> None:
     )
     # Polled and not yet committed. After a rebalance, the committed offsets apply again.
     orders: dict[Position, Event] = {}
-    consumer.subscribe(["orders"], on_assign=assign, on_revoke=lambda *_: orders.clear())
+    consumer.subscribe(
+        ["orders"], on_assign=assign, on_revoke=lambda *_: orders.clear()
+    )
     while True:
         faulthandler.dump_traceback_later(STALL_S_MAX, exit=True)
         deadline = time.monotonic() + BATCH_INTERVAL_S

@@ -17,19 +17,27 @@ class Clicks(Feature):
     permissions = ("publish topic clicks",)
 
     def create(self) -> None:
-        self.create_topic("clicks", f"retention.ms={RETENTION_S}s", f"segment.ms={SEGMENT_S}s")
+        self.create_topic(
+            "clicks", f"retention.ms={RETENTION_S}s", f"segment.ms={SEGMENT_S}s"
+        )
 
     def expire(self) -> None:
         partitions = self.client.http("GET", "/v1/topics/clicks")["partitions"]
         starts = {it["partition"]: it["log_start_offset"] for it in partitions}
         if None in starts.values():
             raise RequestFailed(f"a log start offset of clicks is unknown: {starts}")
-        self.violations += self.ledger.expire(starts, time.monotonic(), RETENTION_S - CLOCK_ERROR_S_MAX)
+        self.violations += self.ledger.expire(
+            starts, time.monotonic(), RETENTION_S - CLOCK_ERROR_S_MAX
+        )
 
     def click(self) -> None:
         # By the next quiet point, an event that was deleted early would be old enough to delete.
         self.expire()
-        self.publish(self.client.publish_http, "clicks", [self.new_event("click") for _ in range(EVENTS_PER_BATCH)])
+        self.publish(
+            self.client.publish_http,
+            "clicks",
+            [self.new_event("click") for _ in range(EVENTS_PER_BATCH)],
+        )
 
     def producers(self) -> Mapping[str, Callable[[], None]]:
         return {"HTTP": self.click}
@@ -38,7 +46,12 @@ class Clicks(Feature):
         self.expire()
         overdue_at = time.monotonic() - 2 * (RETENTION_S + SEGMENT_S)
         return violation(
-            "retention keeps old events", (it for it in self.ledger.writes.values() if it.acknowledged_at < overdue_at)
+            "retention keeps old events",
+            (
+                it
+                for it in self.ledger.writes.values()
+                if it.acknowledged_at < overdue_at
+            ),
         )
 
     def verify(self, logs: Logs) -> Iterable[str]:

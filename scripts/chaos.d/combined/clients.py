@@ -49,26 +49,42 @@ class Cluster:
     nodes: dict[int, tuple[str, int]] = field(default_factory=dict)
 
     def addresses(self, port: Port) -> dict[int, str]:
-        return {node: f"{host}:{first + port}" for node, (host, first) in self.nodes.items()}
+        return {
+            node: f"{host}:{first + port}" for node, (host, first) in self.nodes.items()
+        }
 
 
-def request(address: str, method: str, path: str, body: str | None, headers: Mapping[str, str]) -> str:
+def request(
+    address: str, method: str, path: str, body: str | None, headers: Mapping[str, str]
+) -> str:
     what = f"{method} {address}{path}"
     try:
-        with closing(http.client.HTTPConnection(address, timeout=TIMEOUT_S)) as connection:
+        with closing(
+            http.client.HTTPConnection(address, timeout=TIMEOUT_S)
+        ) as connection:
             connection.request(method, path, body, headers)
             response = connection.getresponse()
             text = response.read().decode()
     except (OSError, http.client.HTTPException) as error:
         raise RequestFailed(f"{what}: {error!r}") from error
     if response.status >= 300:
-        raise (Denied if response.status in (401, 403) else RequestFailed)(f"{what}: {text}")
+        raise (Denied if response.status in (401, 403) else RequestFailed)(
+            f"{what}: {text}"
+        )
     return text
 
 
 def to_json(event: Event) -> dict[str, object]:
-    value = None if event.value is None else {"base64": base64.b64encode(event.value).decode()}
-    return {"key": event.key, "value": value, "headers": [{"key": "id", "value": event.id}]}
+    value = (
+        None
+        if event.value is None
+        else {"base64": base64.b64encode(event.value).decode()}
+    )
+    return {
+        "key": event.key,
+        "value": value,
+        "headers": [{"key": "id", "value": event.id}],
+    }
 
 
 def to_lines(events: Sequence[Event]) -> str:
@@ -82,9 +98,15 @@ def to_position(fields: Mapping[str, Any]) -> Position:
 def to_record(fields: Mapping[str, Any]) -> Record:
     value = fields["value"]
     if value is not None:
-        value = value.encode() if isinstance(value, str) else base64.b64decode(value["base64"])
+        value = (
+            value.encode()
+            if isinstance(value, str)
+            else base64.b64decode(value["base64"])
+        )
     headers = {it["key"]: it["value"] for it in fields["headers"]}
-    return Record(Event(headers.get("id", "(no ID)"), fields["key"], value), to_position(fields))
+    return Record(
+        Event(headers.get("id", "(no ID)"), fields["key"], value), to_position(fields)
+    )
 
 
 class Client:
@@ -101,10 +123,17 @@ class Client:
 
     def command(self, *arguments: str) -> list[str]:
         servers = ",".join(self.cluster.addresses(Port.GRPC).values())
-        options = [f"--server={servers}", f"--api-key-file={self.key_file}", f"--timeout={TIMEOUT_S}s", "--yes"]
+        options = [
+            f"--server={servers}",
+            f"--api-key-file={self.key_file}",
+            f"--timeout={TIMEOUT_S}s",
+            "--yes",
+        ]
         return [str(self.cluster.cli), *options, *arguments]
 
-    def run(self, *arguments: str, stdin: str = "", exit_codes: Sequence[int] = (0,)) -> str:
+    def run(
+        self, *arguments: str, stdin: str = "", exit_codes: Sequence[int] = (0,)
+    ) -> str:
         what = f"broker-cli {' '.join(arguments)}"
         try:
             result = subprocess.run(
@@ -116,20 +145,31 @@ class Client:
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise RequestFailed(f"{what} did not exit within {error.timeout:.0f} s") from error
+            raise RequestFailed(
+                f"{what} did not exit within {error.timeout:.0f} s"
+            ) from error
         if result.returncode not in exit_codes:
             raise (Denied if result.returncode == CLI_EXIT_DENIED else RequestFailed)(
                 f"{what}: {result.stderr.strip()}"
             )
         return result.stdout
 
-    def query(self, *arguments: str, stdin: str = "", exit_codes: Sequence[int] = (0,)) -> Any:
-        return json.loads(self.run(*arguments, "-o", "json", stdin=stdin, exit_codes=exit_codes))
+    def query(
+        self, *arguments: str, stdin: str = "", exit_codes: Sequence[int] = (0,)
+    ) -> Any:
+        return json.loads(
+            self.run(*arguments, "-o", "json", stdin=stdin, exit_codes=exit_codes)
+        )
 
     def read(self, topic: str) -> list[Record]:
-        return [to_record(json.loads(it)) for it in self.run("consume", topic, "-o", "json").splitlines()]
+        return [
+            to_record(json.loads(it))
+            for it in self.run("consume", topic, "-o", "json").splitlines()
+        ]
 
-    def http(self, method: str, path: str, body: object = None, node: int | None = None) -> Any:
+    def http(
+        self, method: str, path: str, body: object = None, node: int | None = None
+    ) -> Any:
         addresses = self.cluster.addresses(Port.WEB)
         headers = {
             "authorization": f"Bearer {self.key_file.read_text().strip()}",
@@ -137,7 +177,16 @@ class Client:
             "content-type": "application/json",
         }
         address = addresses[node or random.choice(list(addresses))]
-        return json.loads(request(address, method, path, None if body is None else json.dumps(body), headers) or "null")
+        return json.loads(
+            request(
+                address,
+                method,
+                path,
+                None if body is None else json.dumps(body),
+                headers,
+            )
+            or "null"
+        )
 
     def kafka_settings(self) -> dict[str, Any]:
         return {
@@ -152,29 +201,51 @@ class Client:
         }
 
     def publish_rust(self, topic: str, events: Sequence[Event]) -> list[Position]:
-        output = self.run("produce", topic, "--input", "json", "-o", "json", stdin=to_lines(events))
+        output = self.run(
+            "produce", topic, "--input", "json", "-o", "json", stdin=to_lines(events)
+        )
         return [to_position(json.loads(it)) for it in output.splitlines()]
 
     def publish_http(self, topic: str, events: Sequence[Event]) -> list[Position]:
-        return [to_position(it) for it in self.http("POST", f"/v1/topics/{topic}/batch", list(map(to_json, events)))]
+        return [
+            to_position(it)
+            for it in self.http(
+                "POST", f"/v1/topics/{topic}/batch", list(map(to_json, events))
+            )
+        ]
 
     def publish_kafka(self, topic: str, events: Sequence[Event]) -> list[Position]:
         if self.producer is None:
-            settings = {"enable.idempotence": True, "message.timeout.ms": TIMEOUT_S * 1000, "log_level": 0}
+            settings = {
+                "enable.idempotence": True,
+                "message.timeout.ms": TIMEOUT_S * 1000,
+                "log_level": 0,
+            }
             self.producer = Producer({**self.kafka_settings(), **settings})
         reports: dict[Event, Message] = {}
         try:
             for it in events:
 
-                def on_delivery(_error: KafkaError | None, message: Message, event: Event = it) -> None:
+                def on_delivery(
+                    _error: KafkaError | None, message: Message, event: Event = it
+                ) -> None:
                     reports[event] = message
 
-                self.producer.produce(topic, it.value, it.key, headers={"id": it.id}, on_delivery=on_delivery)
+                self.producer.produce(
+                    topic,
+                    it.value,
+                    it.key,
+                    headers={"id": it.id},
+                    on_delivery=on_delivery,
+                )
             self.producer.flush()
             return [delivered_position(reports[it]) for it in events]
         except KafkaException as error:
             self.disconnect()
-            denials = KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.CLUSTER_AUTHORIZATION_FAILED
+            denials = (
+                KafkaError.TOPIC_AUTHORIZATION_FAILED,
+                KafkaError.CLUSTER_AUTHORIZATION_FAILED,
+            )
             raise (Denied if error.args[0].code() in denials else RequestFailed)(
                 f"Produce to {topic}: {error}"
             ) from error
@@ -187,5 +258,7 @@ def delivered_position(report: Message) -> Position:
     if error := report.error():
         raise KafkaException(error)
     partition, offset = report.partition(), report.offset()
-    assert partition is not None and offset is not None, "Kafka acknowledged an event without its position"
+    assert partition is not None and offset is not None, (
+        "Kafka acknowledged an event without its position"
+    )
     return Position(partition, offset)

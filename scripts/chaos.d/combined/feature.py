@@ -102,13 +102,21 @@ class Feature:
         self.ledger.rewind(backup_started_at)
 
     def create_topic(self, topic: str, *settings: str) -> None:
-        self.operator.run("topic", "create", topic, f"--partitions={PARTITIONS}", *(f"-c{it}" for it in settings))
+        self.operator.run(
+            "topic",
+            "create",
+            topic,
+            f"--partitions={PARTITIONS}",
+            *(f"-c{it}" for it in settings),
+        )
 
     def new_event(self, kind: str) -> Event:
         name = f"{kind}-{next(self.numbers)}"
         return Event(name, f"customer-{self.random.randrange(KEYS)}", name.encode())
 
-    def publish(self, publisher: Publisher, topic: str, events: Sequence[Event]) -> None:
+    def publish(
+        self, publisher: Publisher, topic: str, events: Sequence[Event]
+    ) -> None:
         for it in events:
             self.ledger.send(it, time.monotonic())
         for it, position in zip(events, publisher(topic, events), strict=True):
@@ -118,20 +126,41 @@ class Feature:
         yield from self.ledger.check_log(log)
         self.ledger.observe(log, time.monotonic())
 
+    def feature_level(self) -> int:
+        return int(self.operator.query("cluster", "info")["feature_level"])
+
     def queue_counts(self, queue: str) -> dict[str, int]:
-        counts: dict[str, int] = next(it for it in self.operator.query("queue", "list") if it["name"] == queue)
+        counts: dict[str, int] = next(
+            it for it in self.operator.query("queue", "list") if it["name"] == queue
+        )
         return counts
 
-    def compare_queue(self, metrics: Metrics, queue: str, **expected: int) -> Iterable[str]:
+    def compare_queue(
+        self, metrics: Metrics, queue: str, **expected: int
+    ) -> Iterable[str]:
         """Compares the CLI's counts and the metrics with `expected`, in which 0 is the default."""
         counts = self.queue_counts(queue)
         for state in (*UNFINISHED, "dead_lettered", "dropped", "expired"):
-            series = "highwater_queue_messages" if state in UNFINISHED else "highwater_queue_unhandled_messages"
+            series = (
+                "highwater_queue_messages"
+                if state in UNFINISHED
+                else "highwater_queue_unhandled_messages"
+            )
             count = expected.get(state, 0)
             yield from compare(f"'{state}' of queue {queue}", counts[state], count)
-            yield from compare(f"{series} ({queue}, {state})", metrics.total(series, queue=queue, state=state), count)
+            yield from compare(
+                f"{series} ({queue}, {state})",
+                metrics.total(series, queue=queue, state=state),
+                count,
+            )
 
     def compare_lag(self, metrics: Metrics, group: str, expected: int) -> Iterable[str]:
         series = "highwater_group_lag_records"
-        yield from compare(f"the lag of group {group}", self.operator.query("group", "lag", group)["lag"], expected)
-        yield from compare(f"{series} ({group})", metrics.total(series, group=group), expected)
+        yield from compare(
+            f"the lag of group {group}",
+            self.operator.query("group", "lag", group)["lag"],
+            expected,
+        )
+        yield from compare(
+            f"{series} ({group})", metrics.total(series, group=group), expected
+        )

@@ -15,7 +15,11 @@ OPEN_S = 1.5
 
 class Fees(Feature):
     name = "fees"
-    permissions = ("publish topic accounts", "publish transaction fees", "publish transaction long")
+    permissions = (
+        "publish topic accounts",
+        "publish transaction fees",
+        "publish transaction long",
+    )
 
     def __init__(self, cluster: Cluster, seed: int):
         super().__init__(cluster, seed)
@@ -29,9 +33,19 @@ class Fees(Feature):
         self.transactions.append(events)
         for it in events:
             self.ledger.send(it, time.monotonic())
-        options = f"--transaction={name}", f"--transaction-timeout={timeout}", "--input=json", "--output=json"
-        command, pipe = self.client.command("produce", "accounts", *options), subprocess.PIPE
-        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0) as process:
+        options = (
+            f"--transaction={name}",
+            f"--transaction-timeout={timeout}",
+            "--input=json",
+            "--output=json",
+        )
+        command, pipe = (
+            self.client.command("produce", "accounts", *options),
+            subprocess.PIPE,
+        )
+        with subprocess.Popen(
+            command, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0
+        ) as process:
             assert process.stdin is not None and process.stdout is not None
             # The exit code reports the failure.
             with suppress(BrokenPipeError):
@@ -59,10 +73,15 @@ class Fees(Feature):
         try:
             self.long_transaction.close()
         except RequestFailed as error:
-            self.violations.append(f"a transaction failed long before its timeout: {error}")
+            self.violations.append(
+                f"a transaction failed long before its timeout: {error}"
+            )
 
     def operations(self) -> Mapping[str, Callable[[], None]]:
-        return {"open_long_transaction": self.open_long, "commit_long_transaction": self.commit_long}
+        return {
+            "open_long_transaction": self.open_long,
+            "commit_long_transaction": self.commit_long,
+        }
 
     def verify(self, logs: Logs) -> Iterable[str]:
         log = logs.of("accounts", "fee")

@@ -36,7 +36,8 @@ class Metrics:
         return [
             value
             for series, value in self.samples.items()
-            if series.name == name and labels.items() <= dict(LABEL.findall(series.labels)).items()
+            if series.name == name
+            and labels.items() <= dict(LABEL.findall(series.labels)).items()
         ]
 
     def total(self, name: str, **labels: str) -> float | None:
@@ -45,7 +46,9 @@ class Metrics:
         return sum(values) if values else None
 
 
-def firing_alerts(promtool: Path, folder: Path, before: Metrics, after: Metrics) -> list[dict[str, str]]:
+def firing_alerts(
+    promtool: Path, folder: Path, before: Metrics, after: Metrics
+) -> list[dict[str, str]]:
     """Returns the labels of the alerts that fire if `before` changes to `after`, which then persists.
 
     promtool evaluates the rules in simulated time, so no `for` clause has to be waited for.
@@ -57,7 +60,9 @@ def firing_alerts(promtool: Path, folder: Path, before: Metrics, after: Metrics)
     earlier = before.samples | {it: 0.0 for it in after.samples if it.name not in known}
 
     def held(samples: Mapping[Series, float], series: Series, minutes: int) -> str:
-        return " ".join([f"{samples[series]:f}" if series in samples else "stale"] * minutes)
+        return " ".join(
+            [f"{samples[series]:f}" if series in samples else "stale"] * minutes
+        )
 
     inputs = [
         {
@@ -68,13 +73,21 @@ def firing_alerts(promtool: Path, folder: Path, before: Metrics, after: Metrics)
         if it.name in used
     ]
     # promtool has no query command for such input, but prints the samples that a test did not expect.
-    query = {"expr": 'ALERTS{alertstate="firing"}', "eval_time": f"{BEFORE_MINUTES + AFTER_MINUTES - 1}m"}
+    query = {
+        "expr": 'ALERTS{alertstate="firing"}',
+        "eval_time": f"{BEFORE_MINUTES + AFTER_MINUTES - 1}m",
+    }
     test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [query]}
     file = folder / "alerts.json"
     file.write_text(json.dumps({"rule_files": [str(RULES)], "tests": [test]}))
-    result = subprocess.run([promtool, "test", "rules", file], capture_output=True, text=True, check=False)
+    result = subprocess.run(
+        [promtool, "test", "rules", file], capture_output=True, text=True, check=False
+    )
     output = result.stdout + result.stderr
-    alerts = [dict(LABEL.findall(it)) for it in re.findall(r"\{[^{}]*alertname=[^{}]*\}", output)]
+    alerts = [
+        dict(LABEL.findall(it))
+        for it in re.findall(r"\{[^{}]*alertname=[^{}]*\}", output)
+    ]
     if result.returncode != 0 and not alerts:
         raise RuntimeError(f"promtool cannot evaluate {file}: {output}")
     return alerts

@@ -28,24 +28,43 @@ class Orders(Feature):
 
     def evolve_schema(self) -> None:
         """Registers a version with one more field. A null takes no bytes, so the encoding stays."""
-        added = [{"name": f"added{it}", "type": "null", "default": None} for it in range(len(self.schema_ids))]
-        schema = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "string"}, *added]}
+        added = [
+            {"name": f"added{it}", "type": "null", "default": None}
+            for it in range(len(self.schema_ids))
+        ]
+        schema = {
+            "type": "record",
+            "name": "Order",
+            "fields": [{"name": "id", "type": "string"}, *added],
+        }
         version = self.operator.query(
-            "schema", "register", "orders-value", "-", "--type=avro", stdin=json.dumps(schema)
+            "schema",
+            "register",
+            "orders-value",
+            "-",
+            "--type=avro",
+            stdin=json.dumps(schema),
         )
         self.schema_ids.append(version["id"])
 
     def new_order(self) -> Event:
         event = self.new_event("order")
         # The registry's prefix, and the length of a short string in Avro's zigzag encoding.
-        prefix = struct.pack(">BIB", 0, self.random.choice(self.schema_ids), 2 * len(event.id))
+        prefix = struct.pack(
+            ">BIB", 0, self.random.choice(self.schema_ids), 2 * len(event.id)
+        )
         return event._replace(value=prefix + event.id.encode())
 
     def place(self, publisher: Publisher) -> None:
-        self.publish(publisher, "orders", [self.new_order() for _ in range(self.batch_size)])
+        self.publish(
+            publisher, "orders", [self.new_order() for _ in range(self.batch_size)]
+        )
 
     def producers(self) -> Mapping[str, Callable[[], None]]:
-        return {protocol: partial(self.place, it) for protocol, it in self.client.publishers.items()}
+        return {
+            protocol: partial(self.place, it)
+            for protocol, it in self.client.publishers.items()
+        }
 
     def operations(self) -> Mapping[str, Callable[[], None]]:
         return {"evolve_schema": self.evolve_schema}
@@ -57,7 +76,19 @@ class Orders(Feature):
     def figures(self, metrics: Metrics) -> Iterable[str]:
         ids = [it["id"] for it in self.operator.query("schema", "list", "orders-value")]
         yield from compare("the list of schema IDs", ids, self.schema_ids)
-        yield from compare("highwater_schemas", set(metrics.values("highwater_schemas")), {len(self.schema_ids)})
+        yield from compare(
+            "highwater_schemas",
+            set(metrics.values("highwater_schemas")),
+            {len(self.schema_ids)},
+        )
         for partition, count in self.counts.items():
-            ends = metrics.values("highwater_partition_high_watermark", topic="orders", partition=str(partition))
-            yield from compare(f"the high watermark on the replicas of orders/{partition}", set(ends), {count})
+            ends = metrics.values(
+                "highwater_partition_high_watermark",
+                topic="orders",
+                partition=str(partition),
+            )
+            yield from compare(
+                f"the high watermark on the replicas of orders/{partition}",
+                set(ends),
+                {count},
+            )

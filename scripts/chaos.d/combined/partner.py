@@ -28,21 +28,38 @@ class Partner(Feature):
     def toggle_access(self) -> None:
         self.has_access = not self.has_access
         for action in "publish", "consume":
-            self.operator.run("user", "may" if self.has_access else "may-not", self.name, action, "topic", "offers")
+            self.operator.run(
+                "user",
+                "may" if self.has_access else "may-not",
+                self.name,
+                action,
+                "topic",
+                "offers",
+            )
 
     def operations(self) -> Mapping[str, Callable[[], None]]:
         return {"change_permissions": self.toggle_access}
 
     def unfinished(self) -> Iterable[str]:
         for node in self.client.cluster.nodes:
-            read = partial(self.client.http, "GET", "/v1/topics/offers/events?max=1", node=node)
-            yield from compare(f"the permission to read through node {node}", is_allowed(read), self.has_access)
+            read = partial(
+                self.client.http, "GET", "/v1/topics/offers/events?max=1", node=node
+            )
+            yield from compare(
+                f"the permission to read through node {node}",
+                is_allowed(read),
+                self.has_access,
+            )
 
     def catch_up(self) -> None:
         for protocol, publisher in self.client.publishers.items():
             event = self.new_event("offer")
             allowed = is_allowed(partial(self.publish, publisher, "offers", [event]))
-            self.violations += compare(f"the permission to publish through {protocol}", allowed, self.has_access)
+            self.violations += compare(
+                f"the permission to publish through {protocol}",
+                allowed,
+                self.has_access,
+            )
             if not allowed:
                 del self.ledger.writes[event.id]
         self.client.disconnect()

@@ -19,7 +19,11 @@ BACKLOG_ALERTS_S = {"HighwaterGroupFallsBehind": 300, "HighwaterQueueBehind": 90
 
 class Reports(Feature):
     name = "reports"
-    permissions = ("consume topic orders", "consume group reports", "consume subject orders-value")
+    permissions = (
+        "consume topic orders",
+        "consume group reports",
+        "consume subject orders-value",
+    )
 
     def __init__(self, cluster: Cluster, seed: int):
         super().__init__(cluster, seed)
@@ -30,7 +34,9 @@ class Reports(Feature):
         self.resumed_at = 0.0
 
     def create(self) -> None:
-        self.operator.run("queue", "create", "reports", "--topic=orders", "--on-failure=keep")
+        self.operator.run(
+            "queue", "create", "reports", "--topic=orders", "--on-failure=keep"
+        )
 
     def read_backlog(self) -> Iterator[Any]:
         start = "group=reports"
@@ -42,13 +48,23 @@ class Reports(Feature):
             start = f"from={page['next']}"
 
     def verify(self, logs: Logs) -> Iterable[str]:
-        expected = {it for it in logs.read("orders") if it.position.offset >= self.offsets[it.position.partition]}
+        expected = {
+            it
+            for it in logs.read("orders")
+            if it.position.offset >= self.offsets[it.position.partition]
+        }
         decoded = {to_record(it): it.get("decoded", {}) for it in self.read_backlog()}
         yield from violation("the group skips orders", expected - decoded.keys())
-        yield from violation("the group repeats committed orders", decoded.keys() - expected)
+        yield from violation(
+            "the group repeats committed orders", decoded.keys() - expected
+        )
         yield from violation(
             "orders are decoded wrongly",
-            (f"{it} as {json}" for it, json in decoded.items() if json.get("value", {}).get("id") != it.event.id),
+            (
+                f"{it} as {json}"
+                for it, json in decoded.items()
+                if json.get("value", {}).get("id") != it.event.id
+            ),
         )
         self.backlog = len(expected)
         self.ends = Counter(it.position.partition for it in logs.read("orders"))
@@ -59,7 +75,14 @@ class Reports(Feature):
             partition = it["partition"]
             if self.offsets.get(partition) != self.ends[partition]:
                 target = f"--partition={partition}", f"--to={self.ends[partition]}"
-                self.operator.run("group", "reset-offsets", "reports", "--topic=orders", *target, "--execute")
+                self.operator.run(
+                    "group",
+                    "reset-offsets",
+                    "reports",
+                    "--topic=orders",
+                    *target,
+                    "--execute",
+                )
                 self.operator.run("queue", "seek", "reports", *target)
                 self.offsets[partition] = self.ends[partition]
 
@@ -77,4 +100,8 @@ class Reports(Feature):
 
     def alerts(self) -> Mapping[str, bool]:
         age_s = time.monotonic() - self.resumed_at
-        return {name: False for name, threshold_s in BACKLOG_ALERTS_S.items() if age_s > threshold_s}
+        return {
+            name: False
+            for name, threshold_s in BACKLOG_ALERTS_S.items()
+            if age_s > threshold_s
+        }

@@ -22,7 +22,11 @@ class Reminders(Feature):
 
     def schedule_rust(self, event: Event) -> int:
         options = "--input=json", f"--delay={REMINDER_DELAY_S}s", f"--id={event.id}"
-        return int(self.client.query("produce", "accounts", *options, stdin=to_lines([event]))["at_ms"])
+        return int(
+            self.client.query("produce", "accounts", *options, stdin=to_lines([event]))[
+                "at_ms"
+            ]
+        )
 
     def schedule_http(self, event: Event) -> int:
         path = f"/v1/topics/accounts/batch?delay={REMINDER_DELAY_S}s&id={event.id}"
@@ -33,14 +37,26 @@ class Reminders(Feature):
         self.ledger.send(event, time.monotonic())
         due = schedule(event) / 1000
         self.ledger.acknowledge(event, time.monotonic())
-        if not sent - CLOCK_ERROR_S_MAX <= due - REMINDER_DELAY_S <= time.time() + CLOCK_ERROR_S_MAX:
-            self.violations.append(f"{event.id} is due after {due - sent:.0f} s instead of {REMINDER_DELAY_S} s")
+        if (
+            not sent - CLOCK_ERROR_S_MAX
+            <= due - REMINDER_DELAY_S
+            <= time.time() + CLOCK_ERROR_S_MAX
+        ):
+            self.violations.append(
+                f"{event.id} is due after {due - sent:.0f} s instead of {REMINDER_DELAY_S} s"
+            )
 
     def producers(self) -> Mapping[str, Callable[[], None]]:
-        return {"Rust": partial(self.remind, self.schedule_rust), "HTTP": partial(self.remind, self.schedule_http)}
+        return {
+            "Rust": partial(self.remind, self.schedule_rust),
+            "HTTP": partial(self.remind, self.schedule_http),
+        }
 
     def unfinished(self) -> Iterable[str]:
-        return violation("schedules are not published", self.operator.query("schedule", "list", "--prefix=reminder-"))
+        return violation(
+            "schedules are not published",
+            self.operator.query("schedule", "list", "--prefix=reminder-"),
+        )
 
     def verify(self, logs: Logs) -> Iterable[str]:
         return self.verify_log(logs.of("accounts", "reminder"))
@@ -63,23 +79,34 @@ class Renewals(Feature):
         event = self.new_event("renewal")
         if self.random.random() < CANCEL_PROBABILITY:
             self.ledger.send(event._replace(value=None), time.monotonic())
-            self.client.run("schedule", "cancel", event.key, exit_codes=(0, CLI_EXIT_NOT_FOUND))
+            self.client.run(
+                "schedule", "cancel", event.key, exit_codes=(0, CLI_EXIT_NOT_FOUND)
+            )
         else:
             at_ms = round((time.time() + RENEWAL_DELAY_S) * 1000)
             self.ledger.send(event._replace(value=b"%d" % at_ms), time.monotonic())
-            self.client.http("POST", f"/v1/topics/accounts/batch?at={at_ms}&id={event.key}", [to_json(event)])
+            self.client.http(
+                "POST",
+                f"/v1/topics/accounts/batch?at={at_ms}&id={event.key}",
+                [to_json(event)],
+            )
         self.ledger.acknowledge(event, time.monotonic())
 
     def producers(self) -> Mapping[str, Callable[[], None]]:
         return {"HTTP and Rust": self.change}
 
     def verify(self, logs: Logs) -> Iterable[str]:
-        yield from violation("schedules were published days early", logs.of("accounts", "renewal"))
+        yield from violation(
+            "schedules were published days early", logs.of("accounts", "renewal")
+        )
         pending = {
-            it["id"]: b"%d" % it["at_ms"] for it in self.operator.query("schedule", "list", "--prefix=customer-")
+            it["id"]: b"%d" % it["at_ms"]
+            for it in self.operator.query("schedule", "list", "--prefix=customer-")
         }
         yield from self.ledger.check_latest(pending)
-        self.ledger.reset((Event(key, key, at_ms) for key, at_ms in pending.items()), time.monotonic())
+        self.ledger.reset(
+            (Event(key, key, at_ms) for key, at_ms in pending.items()), time.monotonic()
+        )
 
     def figures(self, metrics: Metrics) -> Iterable[str]:
         series = "highwater_schedules_pending"

@@ -2,15 +2,24 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
+from typing import Any
 
 from .clients import Cluster, to_record
 from .feature import UNFINISHED, Feature, Logs
-from .ledger import Event, check_queue, violation
+from .ledger import Event, check_queue, compare, violation
 from .monitoring import Metrics
 
 ACTION_WEIGHTS = {"acknowledge": 6, "retry": 1, "reject": 2}
 # Only a rejection makes a dead letter, however often a job's workers are lost.
-QUEUE_SETTINGS = ("--order=key", "--lock=5s", "--max-deliveries=1000", "--backoff=100ms", "--backoff-max=1s")
+QUEUE_SETTINGS = (
+    "--order=key",
+    "--lock=5s",
+    "--max-deliveries=1000",
+    "--backoff=100ms",
+    "--backoff-max=1s",
+)
+# From this level on, every node can select dead letters.
+SELECTION_LEVEL = 7
 
 
 class Shipping(Feature):
@@ -29,16 +38,23 @@ class Shipping(Feature):
         self.uncounted_letters = 0
         # Letters that a restore brought back without their jobs, which committed after its cut.
         self.orphans: set[Event] = set()
-        self.is_just_restored = False
+        self.can_select_letters = False
+        self.dismissed: list[Mapping[str, int]] = []
 
     def create(self) -> None:
-        self.operator.run("queue", "create", "shipping", "--topic=shipments", *QUEUE_SETTINGS)
+        self.operator.run(
+            "queue", "create", "shipping", "--topic=shipments", *QUEUE_SETTINGS
+        )
 
     def work(self) -> None:
         receipts = defaultdict(list)
-        for message in self.client.http("POST", "/v1/queues/shipping/receive?max=20&wait=1s&decode=false")["messages"]:
+        for message in self.client.http(
+            "POST", "/v1/queues/shipping/receive?max=20&wait=1s&decode=false"
+        )["messages"]:
             job = to_record(message).event.id
-            (action,) = self.random.choices(list(ACTION_WEIGHTS), list(ACTION_WEIGHTS.values()))
+            (action,) = self.random.choices(
+                list(ACTION_WEIGHTS), list(ACTION_WEIGHTS.values())
+            )
             if job in self.rejected or action == "acknowledge":
                 action = "acknowledge"
                 with self.history.open("a") as file:
@@ -53,34 +69,97 @@ class Shipping(Feature):
         return {"HTTP": self.work}
 
     def processes(self) -> Mapping[str, Callable[[], list[str]]]:
-        return {"shipping": lambda: self.client.command("consume", "--queue=shipping", "--follow", "-f", r"%h\n")}
+        return {
+            "shipping": lambda: self.client.command(
+                "consume", "--queue=shipping", "--follow", "-f", r"%h\n"
+            )
+        }
 
     def unfinished(self) -> Iterable[str]:
         counts = self.queue_counts("shipping")
         if any(counts[it] != 0 for it in UNFINISHED):
             yield f"the queue is not drained: { {it: counts[it] for it in ('state', *UNFINISHED)} }"
 
+    def producers(self) -> Mapping[str, Callable[[], None]]:
+        return {"redrive": self.redrive_one}
+
+    def on_resume(self) -> None:
+        self.can_select_letters = self.feature_level() >= SELECTION_LEVEL
+
+    def waiting_letters(self) -> dict[str, Any]:
+        return {
+            f"{it['partition']}:{it['offset']}": it
+            for it in self.operator.query("queue", "dead-letters", "shipping")
+        }
+
+    def redrive_one(self) -> None:
+        """Redrives one of the oldest letters during the faults, and repeats that as after a lost response."""
+        path = "/v1/queues/shipping/dead-letters"
+        if (
+            not self.can_select_letters
+            or len(letters := self.operator.http("GET", f"{path}?max=5")["letters"]) < 5
+        ):
+            return
+        request = {
+            "action": "redrive",
+            "letters": ["{partition}:{offset}".format(**self.random.choice(letters))],
+        }
+        if (
+            sum(self.operator.http("POST", path, request)["reopened"] for _ in range(2))
+            > 1
+        ):
+            self.violations.append(f"a letter was redriven twice: {request}")
+
+    def retry(self, letter: Mapping[str, int]) -> None:
+        position = (
+            f"--partition={letter['original_partition']}",
+            f"--offset={letter['original_offset']}",
+        )
+        self.operator.run("queue", "retry", "shipping", *position)
+
     def catch_up(self) -> None:
+        """Dismisses one letter and retries another's job. A redrive must then return exactly the rest."""
+        waiting = self.waiting_letters() if self.can_select_letters else {}
+        if len(waiting) >= 2:
+            first, second = self.random.sample(sorted(waiting), 2)
+            self.dismissed.append(waiting.pop(first))
+            self.operator.run("queue", "dismiss", "shipping", f"--letter={first}")
+            self.retry(waiting.pop(second))
         result = self.operator.query("queue", "redrive", "shipping")
-        if result["missing"] + result["lost"] > len(self.orphans):
+        if result["missing"] or result["lost"] or result.get("expired"):
             self.violations.append(f"dead letters cannot be redriven: {result}")
+        if waiting:
+            self.violations.extend(
+                compare(
+                    "the number of redriven letters", result["reopened"], len(waiting)
+                )
+            )
+        # The ledger expects every shipment to be handled.
+        while self.dismissed:
+            self.retry(self.dismissed[-1])
+            self.dismissed.pop()
 
     def verify(self, logs: Logs) -> Iterable[str]:
         jobs, letters = logs.read("shipments"), logs.read("shipping.dead-letter")
         history = self.history.read_text()
-        handled = [it.removeprefix("id=") for it in history[self.verified_bytes :].split()]
-        if self.is_just_restored and self.orphans:
-            # That round redrives all letters, and an orphan reopens the job that has taken its offset.
-            handled = [it for it in handled if it not in self.finished]
-        self.is_just_restored = False
-        yield from check_queue(jobs, handled, self.rejected, [it.event.id for it in letters], self.finished)
+        handled = [
+            it.removeprefix("id=") for it in history[self.verified_bytes :].split()
+        ]
+        yield from check_queue(
+            jobs, handled, self.rejected, [it.event.id for it in letters], self.finished
+        )
         originals = {it.event for it in jobs}
-        yield from violation("dead letters match no job", {it.event for it in letters} - originals - self.orphans)
+        yield from violation(
+            "dead letters match no job",
+            {it.event for it in letters} - originals - self.orphans,
+        )
         self.verified_bytes, self.finished = len(history), {it.id for it in originals}
         self.new_letters, self.letters = len(letters) - self.letters, len(letters)
 
     def figures(self, metrics: Metrics) -> Iterable[str]:
-        return self.compare_queue(metrics, "shipping", dead_lettered=self.letters - self.uncounted_letters)
+        return self.compare_queue(
+            metrics, "shipping", dead_lettered=self.letters - self.uncounted_letters
+        )
 
     def alerts(self) -> Mapping[str, bool]:
         return {"HighwaterDeadLetters": True} if self.new_letters else {}
@@ -89,13 +168,19 @@ class Shipping(Feature):
         self.backed_up_bytes = self.history.read_bytes().rfind(b"\n") + 1
 
     def on_restore(self, backup_started_at: float) -> None:
-        jobs, letters = self.operator.read("shipments"), self.operator.read("shipping.dead-letter")
+        jobs, letters = (
+            self.operator.read("shipments"),
+            self.operator.read("shipping.dead-letter"),
+        )
         self.letters = len(letters)
-        self.uncounted_letters = self.letters - self.queue_counts("shipping")["dead_lettered"]
+        self.uncounted_letters = (
+            self.letters - self.queue_counts("shipping")["dead_lettered"]
+        )
         self.orphans |= {it.event for it in letters} - {it.event for it in jobs}
-        self.is_just_restored = True
         # Work has to be repeated if it came after the backup, or if its job did.
         restored = {f"id={it.event.id}" for it in jobs}
-        lines = self.history.read_text()[self.verified_bytes : self.backed_up_bytes].split()
+        lines = self.history.read_text()[
+            self.verified_bytes : self.backed_up_bytes
+        ].split()
         self.history.write_text("".join(f"{it}\n" for it in lines if it in restored))
         self.verified_bytes = 0

@@ -67,8 +67,13 @@ class Process(Task):
 
     def supervise(self) -> None:
         self.killing.clear()
-        with self.path.with_suffix(".out").open("a") as out, self.path.with_suffix(".log").open("a") as log:
-            process = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL, stdout=out, stderr=log)
+        with (
+            self.path.with_suffix(".out").open("a") as out,
+            self.path.with_suffix(".log").open("a") as log,
+        ):
+            process = subprocess.Popen(
+                self.command(), stdin=subprocess.DEVNULL, stdout=out, stderr=log
+            )
         while process.poll() is None:
             if self.stopping.wait(RETRY_INTERVAL_S) or self.killing.is_set():
                 process.kill()

@@ -14,6 +14,7 @@ from .clicks import Clicks
 from .clients import Client, Cluster, Port, RequestFailed, request
 from .feature import Feature, Logs
 from .fees import Fees
+from .labels import Labels
 from .ledger import EXAMPLES_MAX, compare, violation
 from .monitoring import Metrics, firing_alerts
 from .orders import Orders
@@ -33,7 +34,9 @@ IGNORED_ALERTS = {"HighwaterDiskFullSoon"}
 class Workload:
     """Its public methods are the commands of `workload` in `combined-load.sh`."""
 
-    def __init__(self, cluster: Cluster, promtool: Path, seed: int, rate: int, deadline_s: int):
+    def __init__(
+        self, cluster: Cluster, promtool: Path, seed: int, rate: int, deadline_s: int
+    ):
         self.cluster = cluster
         self.promtool = promtool
         self.deadline_s = deadline_s
@@ -44,6 +47,7 @@ class Workload:
             Billing(cluster, seed),
             Fees(cluster, seed),
             Shipping(cluster, seed),
+            Labels(cluster, seed),
             Reminders(cluster, seed),
             Renewals(cluster, seed),
             Profiles(cluster, seed),
@@ -55,9 +59,18 @@ class Workload:
         self.workers: list[Task] = []
         self.processes: list[Process] = []
         for it in self.features:
-            self.producers += (Task(f"{it.name} ({name})", call, 1) for name, call in it.producers().items())
-            self.workers += (Task(f"{it.name} ({name})", call, 0) for name, call in it.workers().items())
-            self.processes += (Process(name, command, cluster.folder) for name, command in it.processes().items())
+            self.producers += (
+                Task(f"{it.name} ({name})", call, 1)
+                for name, call in it.producers().items()
+            )
+            self.workers += (
+                Task(f"{it.name} ({name})", call, 0)
+                for name, call in it.workers().items()
+            )
+            self.processes += (
+                Process(name, command, cluster.folder)
+                for name, command in it.processes().items()
+            )
         self.tasks = [*self.producers, *self.workers, *self.processes]
         # The scrape from the start of the round, with which alerts compare.
         self.baseline = Metrics({})
@@ -67,7 +80,10 @@ class Workload:
 
     def set_nodes(self, *nodes: str) -> None:
         """Takes each node as ID:HOST:PORT."""
-        self.cluster.nodes = {int(node): (host, int(port)) for node, host, port in (it.split(":") for it in nodes)}
+        self.cluster.nodes = {
+            int(node): (host, int(port))
+            for node, host, port in (it.split(":") for it in nodes)
+        }
 
     def create(self) -> None:
         self._add_users()
@@ -86,7 +102,9 @@ class Workload:
             it.client.disconnect()
 
     def operate(self, name: str) -> None:
-        operations = [it.operations()[name] for it in self.features if name in it.operations()]
+        operations = [
+            it.operations()[name] for it in self.features if name in it.operations()
+        ]
         assert operations, f"no feature has the operation {name}"
         for operation in operations:
             operation()
@@ -130,11 +148,20 @@ class Workload:
 
         def differences() -> Iterable[str]:
             health = self._health()
-            if not any(word in it and re.search(rf"\bnode {node}\b", it) for it in health["problems"]):
+            if not any(
+                word in it and re.search(rf"\bnode {node}\b", it)
+                for it in health["problems"]
+            ):
                 yield f"health does not report the {word} of node {node}: {json.dumps(health)}"
                 return
-            firing = [it for it in self._alerts(self._scrape()) if it["alertname"] == alert]
-            yield from compare(f"the list of nodes with {alert}", [it.get("instance") for it in firing], [node])
+            firing = [
+                it for it in self._alerts(self._scrape()) if it["alertname"] == alert
+            ]
+            yield from compare(
+                f"the list of nodes with {alert}",
+                [it.get("instance") for it in firing],
+                [node],
+            )
 
         self._until("monitoring", differences)
 
@@ -156,21 +183,28 @@ class Workload:
         if self.violation_count:
             self._save_evidence(logs)
             sys.exit(1)
-        orders, letters = (len(logs.read(it)) for it in ("orders", "shipping.dead-letter"))
+        orders, letters = (
+            len(logs.read(it)) for it in ("orders", "shipping.dead-letter")
+        )
         took_s = time.monotonic() - started_at
         print(
-            f"  the ledger agrees: {orders} orders, {letters} dead letters (checked in {took_s:.0f} s)", file=sys.stderr
+            f"  the ledger agrees: {orders} orders, {letters} dead letters (checked in {took_s:.0f} s)",
+            file=sys.stderr,
         )
 
     def _check_denials(self) -> None:
         for it in self.tasks:
             if not self.expects_denials:
-                self._report("clients", violation("permitted requests were denied", it.denials))
+                self._report(
+                    "clients", violation("permitted requests were denied", it.denials)
+                )
             it.denials.clear()
         self.expects_denials = False
 
     def _verify(self, feature: Feature, logs: Logs) -> None:
-        self._retry(feature.name, lambda: self._report(feature.name, feature.verify(logs)))
+        self._retry(
+            feature.name, lambda: self._report(feature.name, feature.verify(logs))
+        )
         self._report(feature.name, feature.violations[:EXAMPLES_MAX])
 
     def _save_evidence(self, logs: Logs) -> None:
@@ -179,7 +213,9 @@ class Workload:
                 "".join(f"{w!r}\n" for w in it.ledger.writes.values())
             )
         for topic, log in logs.topics.items():
-            (self.cluster.folder / f"{topic}.records").write_text("".join(f"{it} {it.event.key}\n" for it in log))
+            (self.cluster.folder / f"{topic}.records").write_text(
+                "".join(f"{it} {it.event.key}\n" for it in log)
+            )
 
     def _compare_monitoring(self) -> list[str]:
         metrics, nodes = self._scrape(), len(self.cluster.nodes)
@@ -192,9 +228,13 @@ class Workload:
             expected.update(feature.alerts())
         firing = self._alerts(metrics)
         names = {it["alertname"] for it in firing}
-        found += violation("alerts fire without cause", (it for it in firing if it["alertname"] not in expected))
         found += violation(
-            "alerts do not fire", (it for it, required in expected.items() if required and it not in names)
+            "alerts fire without cause",
+            (it for it in firing if it["alertname"] not in expected),
+        )
+        found += violation(
+            "alerts do not fire",
+            (it for it, required in expected.items() if required and it not in names),
         )
         if not found:
             self.baseline = metrics
@@ -202,8 +242,15 @@ class Workload:
 
     def _add_users(self) -> None:
         for it in self.features:
-            self.operator.run("user", "add", it.name, *(f"--may={permission}" for permission in it.permissions))
-            it.client.key_file.write_text(self.operator.query("user", "key", "add", it.name)["key"])
+            self.operator.run(
+                "user",
+                "add",
+                it.name,
+                *(f"--may={permission}" for permission in it.permissions),
+            )
+            it.client.key_file.write_text(
+                self.operator.query("user", "key", "add", it.name)["key"]
+            )
 
     def _start(self) -> None:
         for it in self.tasks:
@@ -214,15 +261,25 @@ class Workload:
     def _stop(self, tasks: Sequence[Task]) -> None:
         for it in tasks:
             it.stop()
-        if not self._until("clients", lambda: (f"{it.name} hangs" for it in tasks if it.thread.is_alive())):
+        if not self._until(
+            "clients",
+            lambda: (f"{it.name} hangs" for it in tasks if it.thread.is_alive()),
+        ):
             sys.exit(1)
 
     def _health(self) -> Any:
-        return self.operator.query("cluster", "health", exit_codes=(0, CLI_EXIT_UNHEALTHY))
+        return self.operator.query(
+            "cluster", "health", exit_codes=(0, CLI_EXIT_UNHEALTHY)
+        )
 
     def _scrape(self) -> Metrics:
         addresses = self.cluster.addresses(Port.METRICS)
-        return Metrics({node: request(it, "GET", "/metrics", None, {}) for node, it in addresses.items()})
+        return Metrics(
+            {
+                node: request(it, "GET", "/metrics", None, {})
+                for node, it in addresses.items()
+            }
+        )
 
     def _alerts(self, metrics: Metrics) -> list[dict[str, str]]:
         return firing_alerts(self.promtool, self.cluster.folder, self.baseline, metrics)

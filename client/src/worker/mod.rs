@@ -489,7 +489,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         let executor = Arc::new(KeyedExecutor {
             runner: Arc::clone(runner),
             failures_max: self.failures_max.unwrap_or(FAILURES_MAX),
-            dead_letter_producer: self.client.producer(dead_letter_topic).build(),
+            dead_letter_producer: self.client.producer(&dead_letter_topic).build(),
             // With a second event ready, a handler that returns does not wait for the reader.
             runnable_max: self.concurrency.saturating_mul(2),
             queues: KeyQueues::default(),
@@ -504,13 +504,26 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         if let Some(customize) = &self.membership {
             member = customize(member);
         }
-        let joined = member.join_as_worker(self.topics, self.is_exactly_once).await;
+        let joined = member.join_as_worker(self.topics.clone(), self.is_exactly_once).await;
         let topics = joined.map_err(|error| WorkerError::Consume(Box::new(error)))?;
         if let Some(breaker) = &runner.breaker {
             topics.iter().for_each(|topic| topic.report_pauses_from(breaker.watch()));
         }
         let reading = watch::Sender::new(());
         let reader = group_reader::read(executor, topics, reading.subscribe());
+        // Runs beside the reader, so that a slow response delays neither the start nor a shutdown.
+        let retain_letters = async move {
+            for source in &self.topics {
+                dead_letter::extend_retention(&self.client, &dead_letter_topic, source).await;
+            }
+            std::future::pending().await
+        };
+        let reader = async move {
+            tokio::select! {
+                () = reader => {}
+                () = retain_letters => {}
+            }
+        };
         let mut tasks = vec![runner.spawn(Task::WorkerReader, reader)];
         if let Some(committer) = committer {
             tasks.push(runner.spawn(Task::WorkerCommitter, committer.run(reading)));

@@ -22,32 +22,43 @@ start_share_kafka() {
     options+=(--server "$1=$(addresses "$kafka_port_offset")@${kafka_node_pid[$2]}")
 }
 
+# Starts the broker binary $3 as a single node with ID $2, and adds it as setting $1.
+start_queue_broker() {
+    local nodes=("$2")
+    mkdir "$work/$1"
+    ln -s "$(realpath "$3")" "$work/$1/broker"
+    bin=$work/$1 start_all
+    wait_healthy
+    options+=(--server "$1=$(servers),$(addresses 4)@$(cat "$work/node$2.pid")")
+}
+
 compare_queues() {
-    local sides=rabbitmq,nats,kafka-flush,kafka install= options=()
+    local sides=rabbitmq,nats,kafka-flush,kafka baseline='' install= options=()
     # Share groups are a preview in Kafka 4.1.
     local kafka_release=4.2.1
     local kafka_folder=$kafka_folder-$kafka_release
     while [ $# -gt 0 ]; do
         case $1 in
         --sides) sides=${2:?--sides needs a list}; shift 2 ;;
+        --baseline) baseline=${2:?--baseline needs a broker binary}; shift 2 ;;
         --install) install=1; shift ;;
         -h | --help) usage; exit 0 ;;
         *) options+=("$1"); shift ;;
         esac
     done
     [[ $sides, =~ ^(none,|((rabbitmq|nats|kafka-flush|kafka),)+)$ ]] || die "invalid --sides '$sides'; see --help"
+    [[ -z $baseline || (-f $baseline && -x $baseline) ]] || die "--baseline $baseline is not an executable file"
 
     need_space "${TMPDIR:-/tmp}" "$queues_mib" "set TMPDIR to a folder with more room"
     build_flags=(--locked --features highwater-bench/compare)
     build broker broker-cli bench
-    all_nodes=(1 2 3)
+    all_nodes=(1 2 3 4)
     nodes=("${all_nodes[@]}")
     make_work_folder compare
     at_exit+=(stop_started remove_queue_data)
     nodes=(1)
-    start_all
-    wait_healthy
-    options+=(--server "highwater=$(servers)@$(cat "$work/node1.pid")")
+    start_queue_broker highwater 1 "$bin/broker"
+    if [ -n "$baseline" ]; then start_queue_broker baseline 4 "$baseline"; fi
     if is_wanted rabbitmq; then
         need_rabbitmq
         start_rabbitmq

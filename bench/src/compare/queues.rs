@@ -4,6 +4,7 @@
 
 mod backlog;
 mod highwater;
+mod http;
 mod kafka;
 mod nats;
 mod rabbitmq;
@@ -33,7 +34,8 @@ const LATENCY_EVENTS_PER_S: u64 = 2_000;
 pub(crate) struct QueuesArgs {
     /// A running server, as `SETTING=ADDRESS@PID`. Repeat the option for each server.
     ///
-    /// The settings are highwater, rabbitmq, nats, kafka-flush and kafka. Ratios compare the first
+    /// The settings are highwater, baseline (another build), rabbitmq, nats, kafka-flush and kafka.
+    /// The first two take the address of their HTTP API after a comma. Ratios compare the first
     /// server with each of the others.
     #[arg(long = "server", required = true, value_parser = parse_server)]
     servers: Vec<Server>,
@@ -49,6 +51,9 @@ pub(crate) struct QueuesArgs {
     /// The most events that a turn of the rate measurement publishes.
     #[arg(long, default_value_t = 500_000, value_parser = clap::value_parser!(u32).range(1..))]
     events: u32,
+    /// The most events that a turn of the HTTP measurement publishes.
+    #[arg(long, default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(1..))]
+    http_events: u32,
     /// The number of events that wait during the backlog measurement.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     backlog: u32,
@@ -68,6 +73,8 @@ enum Measurement {
     Latency,
     /// Events received and acknowledged per second.
     Rate,
+    /// Highwater's rate with HTTP workers.
+    Http,
 }
 
 /// A server's queues, and the client that drives them.
@@ -101,6 +108,9 @@ pub(crate) async fn run(args: &QueuesArgs) -> anyhow::Result<()> {
             }
             Measurement::Latency => println!("{}", measure_latency(&sides, &rounds).await),
             Measurement::Rate => println!("{}", measure_rate(&sides, &rounds, args.events).await),
+            Measurement::Http => {
+                println!("{}", http::measure(&args.servers, &rounds, args.http_events).await)
+            }
         }
     }
     ensure!(!rounds.has_failed.get(), "the results are incomplete; see the errors above");
@@ -115,6 +125,7 @@ async fn connect(server: &Server, args: &QueuesArgs) -> anyhow::Result<QueueSide
     };
     let (name, driver): (_, Box<dyn QueueDriver>) = match server.setting.as_str() {
         "highwater" => ("Highwater", Box::new(Highwater::connect(address).await?)),
+        "baseline" => ("Highwater, other build", Box::new(Highwater::connect(address).await?)),
         "rabbitmq" => ("RabbitMQ quorum queue", Box::new(QuorumQueues::connect(address).await?)),
         "nats" => ("NATS work queue", Box::new(Nats::connect(&server.addresses, 1).await?)),
         "kafka-flush" => return java("Kafka share group, flush.messages=1"),

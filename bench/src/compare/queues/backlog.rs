@@ -72,7 +72,7 @@ pub(super) async fn measure(
 ) -> anyhow::Result<String> {
     let server = servers.iter().find(|server| server.setting == "highwater");
     let server = server.context("there is no server with the setting highwater")?;
-    let driver = Highwater::connect(&server.addresses.join(",")).await?;
+    let driver = Highwater::connect(&server.addresses[0]).await?;
     let settled_mib = async || {
         tokio::time::sleep(SETTLE).await;
         let sample = Processes::from_pids(&server.pids).sample().pop();

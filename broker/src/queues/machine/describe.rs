@@ -76,8 +76,11 @@ impl Queue {
             |wanted| state.failed().values().filter(|it| it.state() == wanted).count() as u64;
         let in_flight = self.locks.len() as u64 + self.pending.unlocked + self.writing.unlocked;
         let delayed = self.backoffs.len() as u64;
-        let dead_lettering = count(FailedMessageState::DeadLettering);
-        let stuck = count(FailedMessageState::Stuck);
+        let mut dead_lettering = count(FailedMessageState::DeadLettering);
+        let mut stuck = count(FailedMessageState::Stuck);
+        if self.relay_stall().is_some() {
+            stuck += std::mem::take(&mut dead_lettering);
+        }
         let unfinished = self.context.log.high_watermark.saturating_sub(state.finished_count());
         let expired = state.expired + state.compacted;
         v1::QueueCounts {
@@ -91,6 +94,11 @@ impl Queue {
             dead_lettered: state.dead_lettered,
             dropped: state.dropped,
         }
+    }
+
+    /// Returns why dead letters have long failed to arrive. Their messages then show as stuck.
+    fn relay_stall(&self) -> Option<&'static str> {
+        self.dead_letters.relay.stall_reason(self.now())
     }
 
     fn wall_ms(&self, monotonic: Duration) -> i64 {
@@ -146,11 +154,18 @@ impl Queue {
             Some(FailedMessageState::Stuck) => QueueMessageState::Stuck,
             Some(FailedMessageState::Delayed) | None => QueueMessageState::Ready,
         };
+        let reason = self.reason(offset);
+        let (state, reason) = match (state, self.relay_stall()) {
+            (QueueMessageState::DeadLettering, Some(why)) => {
+                (QueueMessageState::Stuck, format!("{reason} (not dead-lettered yet: {why})"))
+            }
+            _ => (state, reason.to_owned()),
+        };
         v1::UnfinishedMessage {
             offset: wire(offset),
             state: state.into(),
             delivery_count: self.failures(offset) + u32::from(lock.is_some()),
-            reason: self.reason(offset).to_owned(),
+            reason,
             worker: lock.map(|lock| lock.worker.name.to_string()).unwrap_or_default(),
             until_ms: lock.map(|lock| lock.expires_at).or(backoff).map(|at| self.wall_ms(at)),
             ..v1::UnfinishedMessage::default()

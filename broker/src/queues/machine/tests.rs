@@ -544,6 +544,26 @@ fn a_new_leader_sends_the_stored_intent_again() {
 }
 
 #[test]
+fn a_dead_letter_shows_as_stuck_while_its_relay_is_stalled() {
+    let mut partition = with_messages(1, |_| {});
+    let delivery = partition.take(1)[0];
+    partition.act(reject(), delivery);
+    let intent = Some(Intent { target: 9, metadata_index: 1, producer_id: 5, offsets: vec![0] });
+    let steps = [
+        (RelayResult::Prepared { intent, rejected: Vec::new() }, (1, 0, 0)),
+        (RelayResult::Sent(relay::Outcome::Unavailable), (0, 1, 0)),
+        (RelayResult::Sent(relay::Outcome::Committed), (0, 0, 1)),
+    ];
+    for (result, expected) in steps {
+        partition.queue().take_relay_step().unwrap();
+        partition.queue().finish_relay_step(result);
+        partition.wait(10 * SECOND);
+        let counts = partition.counts();
+        assert_eq!((counts.dead_lettering, counts.stuck, counts.dead_lettered), expected);
+    }
+}
+
+#[test]
 fn a_deleted_queue_leaves_no_state() {
     let mut partition = with_messages(1, |_| {});
     partition.definitions.by_id.clear();

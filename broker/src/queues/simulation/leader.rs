@@ -7,6 +7,7 @@ use highwater_proto::batch::{BatchView, RecordView};
 use highwater_proto::internal::{QueueHandOff, QueuesEntry};
 use rand::Rng;
 
+use super::operator::Operator;
 use super::{Bug, Context, KEYED, Message, Request, Response, UNORDERED};
 use crate::cluster::QueueId;
 use crate::coordinator::Now;
@@ -14,11 +15,10 @@ use crate::error::BrokerError;
 use crate::queues::dead_letters::Origin;
 use crate::queues::machine::testing::{Slot, acquire};
 use crate::queues::machine::{
-    Action, Disconnect, Intent, Machine, Outcome, RelayResult, RelayStep, Selection, Takeover,
-    Worker,
+    Action, Disconnect, Intent, Machine, Outcome, RelayResult, RelayStep, Takeover, Worker,
 };
 use crate::relay;
-use crate::replica::simulation::{Address, Cluster, Pending, Phase, poll_now};
+use crate::replica::simulation::{Address, Cluster, Pending, poll_now};
 use crate::replica::{AppendTicket, PartitionHandle, QueueStates, RELAY_PRODUCER_IDS, Source};
 use crate::time::TOLERANCE_MS;
 
@@ -63,8 +63,7 @@ struct Running {
     /// Each relay's attempt in flight, and its deadline.
     attempts: BTreeMap<QueueId, (u32, Duration)>,
     wants_transfer: bool,
-    /// Whether it has delivered under a reservation since its last entry.
-    has_used_reservation: bool,
+    operator: Operator,
 }
 
 /// Returns a node's cluster time. Those of different nodes are as far apart as is tolerated.
@@ -126,6 +125,9 @@ impl Leader {
             Some(Bug::ExpiredNotRestored) => {
                 stored.by_id.values_mut().for_each(|it| it.expired = 0)
             }
+            Some(Bug::ClosedLettersNotRestored) => {
+                stored.by_id.values_mut().for_each(|it| it.redriven = None)
+            }
             Some(Bug::QueuesNotRestored) => stored.by_id.clear(),
             Some(Bug::NewRelayProducer) => {
                 for route in stored.by_id.values_mut().filter_map(|it| it.route.as_mut()) {
@@ -155,7 +157,7 @@ impl Leader {
             replies: Vec::new(),
             attempts: BTreeMap::new(),
             wants_transfer: false,
-            has_used_reservation: false,
+            operator: Operator::new(self.epoch),
         }
     }
 }
@@ -214,7 +216,6 @@ impl Running {
                 }
             }
             self.write = Some(Write { entry, attempt: None });
-            self.has_used_reservation = false;
         }
         match &mut self.write {
             Some(Write { entry, attempt: attempt @ None }) => {
@@ -222,9 +223,6 @@ impl Running {
                 *attempt = ticket.ok().map(|ticket| (ticket, cluster.now()));
             }
             Some(_) => _ = cluster.boundary(self.node, "faults: while changes are replicated"),
-            None if self.has_used_reservation => {
-                _ = cluster.boundary(self.node, "faults: after a reserved delivery")
-            }
             None => {}
         }
     }
@@ -285,7 +283,16 @@ impl Running {
                         !(worker.has_stream() && matches!(it.action, Action::Extend))
                     }
                 };
-                self.has_used_reservation |= !stores && !worker.has_stream();
+                if let (Response::Delivered(receipts), false) =
+                    (&response, stores || worker.has_stream())
+                {
+                    cluster.count("deliveries under a reservation");
+                    context.oracle.check_reserved(self.takeover.leader_epoch, queue, receipts);
+                    if cluster.fault_chance(100) {
+                        // Without a hand-off, the next leader finds only the reservation.
+                        cluster.transfer_leadership(self.node, self.takeover.raft_group);
+                    }
+                }
                 let waits = stores && context.bug != Some(Bug::EarlyConfirmation);
                 let awaited_entry = if waits { self.machine.awaited_entry() } else { 0 };
                 self.replies.push(Reply { awaited_entry, to: from, queue, sent_at, response });
@@ -380,8 +387,7 @@ impl Running {
         }
     }
 
-    /// Occasionally seeks, retries or skips, as an operator.
-    fn operate(&mut self, cluster: &mut Cluster<'_>, context: &Context) {
+    fn operate(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
         let id = if cluster.random().random() { KEYED } else { UNORDERED };
         let recent =
             self.handle.high_watermark().saturating_sub(cluster.random().random_range(1..30));
@@ -390,22 +396,7 @@ impl Running {
         else {
             return;
         };
-        let (label, has_changed) = match cluster.random().random_range(0..1_000) {
-            0..30 => {
-                ("stuck messages skipped", matches!(queue.skip(&Selection::AllStuck), Ok(1..)))
-            }
-            _ if cluster.phase() != Phase::Faulty => return,
-            30..50 => ("messages retried", matches!(queue.retry(&Selection::AllStuck), Ok(1..))),
-            50..60 if !context.is_compacted(recent) => (
-                "messages retried",
-                matches!(queue.retry(&Selection::Offsets(vec![recent])), Ok(1)),
-            ),
-            60 => ("seeks", queue.seek(recent).is_ok()),
-            _ => return,
-        };
-        if has_changed {
-            cluster.count(label);
-        }
+        self.operator.step(cluster, context, queue, recent);
     }
 
     /// Occasionally compacts, as if no queue held compaction back.

@@ -1,11 +1,12 @@
 //! Simulates queues: the real state machine and relay, on a real partition and its dead-letter
 //! partition, under faults.
 //!
-//! [`worker`] has the clients. [`leader`] stands in for the async driver, and marks the step
-//! boundaries at which faults are injected. [`oracle`] checks invariants Q1 to Q9.
+//! [`worker`] and [`operator`] are the clients. [`leader`] stands in for the async driver, and marks
+//! the step boundaries at which faults are injected. [`oracle`] checks invariants Q1 to Q9.
 
 mod compaction;
 mod leader;
+mod operator;
 mod oracle;
 mod tests;
 mod worker;
@@ -59,6 +60,10 @@ enum Bug {
     ReservationNotStored,
     /// A leader takes a compacted record for a transaction's marker.
     CompactedAsMarker,
+    /// A new leader forgets which dead letters are closed.
+    ClosedLettersNotRestored,
+    /// Retrying a dead-lettered message leaves its letter waiting.
+    RetryLeavesLetter,
 }
 
 #[derive(Clone, Debug)]
@@ -102,6 +107,8 @@ struct Context {
     /// The Raft groups of the queues' partition and of their dead letters.
     source: u64,
     letters: u64,
+    /// The queue and the original's offset of each committed dead letter, in order.
+    dead_letters: Vec<(QueueId, u64)>,
     definitions: Definitions,
     bug: Option<Bug>,
     oracle: Oracle,
@@ -116,6 +123,10 @@ impl Context {
     fn next_id(&mut self) -> u32 {
         self.last_id += 1;
         self.last_id
+    }
+
+    fn follow_commits(&mut self, cluster: &mut Cluster<'_>) {
+        self.dead_letters.extend(self.oracle.follow_commits(cluster, self.source, self.letters));
     }
 
     fn is_compacted(&self, offset: u64) -> bool {
@@ -276,7 +287,7 @@ impl Feature for Simulation {
             self.deliver(cluster, delivery);
         }
         let context = &mut self.context;
-        context.oracle.follow_commits(cluster, context.source, context.letters);
+        context.follow_commits(cluster);
         for client in &mut self.clients {
             client.step(cluster, context);
         }
@@ -314,8 +325,7 @@ impl Feature for Simulation {
     }
 
     fn check_node(&mut self, cluster: &mut Cluster<'_>, _node: u64) {
-        let Context { oracle, source, letters, .. } = &mut self.context;
-        oracle.follow_commits(cluster, *source, *letters);
+        self.context.follow_commits(cluster);
     }
 
     fn unfinished(&self, cluster: &Cluster<'_>) -> Option<String> {
@@ -323,8 +333,8 @@ impl Feature for Simulation {
     }
 
     fn check_final_state(&mut self, cluster: &mut Cluster<'_>) {
-        let Context { oracle, source, letters, .. } = &mut self.context;
-        oracle.follow_commits(cluster, *source, *letters);
+        self.context.follow_commits(cluster);
+        let Context { oracle, source, .. } = &self.context;
         oracle.check_dead_letters();
         for node in cluster.nodes() {
             if cluster.is_running(node) {

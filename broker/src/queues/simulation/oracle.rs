@@ -37,6 +37,8 @@ pub(super) enum Invariant {
     Q7,
     /// A message that compaction removes before a worker finishes it counts as expired.
     Q8,
+    /// A dead letter reopens its message at most once, and not after anything else has.
+    Q9,
     /// Every replica has the state that the log implies, whatever checkpoints and snapshots it used.
     Replicas,
 }
@@ -76,6 +78,8 @@ struct History {
     exhaustions: u32,
     completions: u32,
     letters: u32,
+    /// Whether it has a letter, and has not been reopened since.
+    may_be_redriven: bool,
 }
 
 impl History {
@@ -142,7 +146,13 @@ impl Oracle {
         self.queues.entry(queue).or_default().messages.entry(offset).or_default()
     }
 
-    pub(super) fn follow_commits(&mut self, cluster: &mut Cluster<'_>, source: u64, letters: u64) {
+    /// Checks the new entries of both logs, and returns the messages of the new dead letters.
+    pub(super) fn follow_commits(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        source: u64,
+        letters: u64,
+    ) -> Vec<(QueueId, u64)> {
         for entry in cluster.take_committed(source) {
             self.term = entry.meta.term;
             if entry.meta.kind == EntryKind::Queues as u8 {
@@ -151,15 +161,18 @@ impl Oracle {
                 self.keys.extend(records(&entry).map(|it| (it.offset.cast_unsigned(), it.key)));
             }
         }
-        let batches = cluster.take_committed(letters);
+        let (batches, mut dead) = (cluster.take_committed(letters), Vec::new());
         for letter in batches.iter().filter(|it| it.meta.offset_span > 0).flat_map(records) {
             let (checks, queue) = (self.checks, numeric_header(&letter, dead_letter::GROUP));
             let offset = numeric_header(&letter, dead_letter::OFFSET);
             let history = self.history(queue, offset);
             history.letters += 1;
+            history.may_be_redriven = true;
+            dead.push((queue, offset));
             let is_due = history.letters <= history.exhaustions;
             checks.require(Invariant::Q6, is_due, format_args!("{queue}:{offset} has {history:?}"));
         }
+        dead
     }
 
     fn follow_entry(&mut self, cluster: &mut Cluster<'_>, stored: &StoredEntry) {
@@ -187,6 +200,7 @@ impl Oracle {
             for offset in self.keys.keys() {
                 let history = queue.messages.entry(*offset).or_default();
                 history.is_reopened = false;
+                history.may_be_redriven &= *offset < to;
                 if history.state != State::Expired {
                     history.state = if *offset < to { State::Acknowledged } else { State::Open };
                 }
@@ -195,6 +209,7 @@ impl Oracle {
         for failed in &change.failed {
             let history = queue.messages.entry(failed.offset).or_default();
             history.is_reopened |= history.is_finished();
+            history.may_be_redriven &= !history.is_finished();
             history.state = match failed.state() {
                 FailedMessageState::Delayed => State::Open,
                 FailedMessageState::DeadLettering => State::DeadLettering,
@@ -265,6 +280,24 @@ impl Oracle {
 
     pub(super) fn confirmed(&mut self, leader_epoch: u64, queue: QueueId, receipt: Receipt) {
         self.history(queue, receipt.offset).confirmed = Some((receipt.generation, leader_epoch));
+    }
+
+    pub(super) fn redriven(&mut self, leader_epoch: u64, id: QueueId, offset: u64) {
+        // A deposed leader's redrive never commits.
+        let holds = self.history(id, offset).may_be_redriven || leader_epoch != self.term;
+        self.checks.require(Invariant::Q9, holds, format_args!("{id}:{offset} is redriven again"));
+    }
+
+    /// Checks that any later leader would find the locks that a request gets without a commit.
+    pub(super) fn check_reserved(&self, leader_epoch: u64, id: QueueId, receipts: &[Receipt]) {
+        for Receipt { offset, .. } in receipts.iter().filter(|_| leader_epoch == self.term) {
+            let is_stored = self.states.by_id[&id].locks.iter().any(|(at, _)| at == *offset);
+            self.checks.require(
+                Invariant::Q3,
+                is_stored,
+                format_args!("{id}:{offset} has no lock"),
+            );
+        }
     }
 
     /// Checks a lock at the moment that a leader grants it.
@@ -347,7 +380,9 @@ impl Oracle {
         ];
         let reported = [counts.dead_lettering, counts.stuck, counts.acknowledged, counts.expired];
         let sum = counts.ready + counts.in_flight + counts.delayed + reported.iter().sum::<u64>();
-        let holds = stored == reported && sum == high_watermark.cast_unsigned();
+        // While the relay is stalled, its messages show as stuck.
+        let stalled = [0, stored[0] + stored[1], stored[2], stored[3]];
+        let holds = [stored, stalled].contains(&reported) && sum == high_watermark.cast_unsigned();
         self.checks.require(
             Invariant::Q5,
             holds,

@@ -14,6 +14,7 @@ const EXPECTED: &[(&str, u64)] = &[
     ("stuck messages skipped", 1),
     ("dead letters appended", 200),
     ("dead letters repeated", 1),
+    ("dead letters redriven", 1),
     ("locks lost", 1),
     ("locks restored", 100),
     ("streams broken", 100),
@@ -97,4 +98,14 @@ fn q7_detects_a_queue_that_starts_again() {
 #[test]
 fn q8_detects_compacted_messages_that_count_as_acknowledged() {
     assert_detects(Invariant::Q8, Bug::CompactedAsMarker);
+}
+
+#[test]
+fn q9_detects_closed_letters_that_a_new_leader_forgets() {
+    assert_detects(Invariant::Q9, Bug::ClosedLettersNotRestored);
+}
+
+#[test]
+fn q9_detects_a_retry_that_leaves_its_letter_waiting() {
+    assert_detects(Invariant::Q9, Bug::RetryLeavesLetter);
 }

@@ -174,8 +174,10 @@ fn a_busy_worker_waits_for_one_commit_in_each_cycle() {
 #[test]
 fn a_reservation_protects_its_deliveries_and_counts_no_failure() {
     let mut partition = with_reservation();
-    let (released, _) = partition.receive(1);
+    let ((released, _), (finished, _)) = (partition.receive(1), partition.receive(1));
+    partition.publish([""]);
     partition.post(Action::Release { delay: Duration::ZERO }, &released);
+    partition.post(Action::Acknowledge, &finished);
     let (held, waits) = partition.receive(1);
     assert_eq!((offsets(&held), waits), (offsets(&released), false));
     partition.fail_over();

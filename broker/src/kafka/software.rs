@@ -39,6 +39,12 @@ impl ClientSoftware {
         self == Self::Java
     }
 
+    /// Whether a share consumer's poll may combine the responses of several nodes. librdkafka
+    /// fetches from one node at a time.
+    pub(super) fn merges_share_responses(self) -> bool {
+        self != Self::Librdkafka
+    }
+
     /// Returns the offset to send with `UNSTABLE_OFFSET_COMMIT`.
     ///
     /// If that error arrives during a rebalance, librdkafka starts the partition at the offset beside

@@ -89,6 +89,7 @@ impl FetchRequest {
             records_max: usize::try_from(self.max_records).unwrap_or(0),
             is_strict: self.share_acquire_mode == RECORD_LIMIT,
             awaits_first_acknowledgement: software.prefetches_by_accident(),
+            merges_responses: software.merges_share_responses(),
         })
     }
 }

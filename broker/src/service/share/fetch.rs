@@ -44,6 +44,8 @@ pub(crate) struct ShareFetchBounds {
     /// Whether the session gets nothing more while its first records are locked and it has
     /// acknowledged none.
     pub(crate) awaits_first_acknowledgement: bool,
+    /// Whether the client may combine this response with those of other nodes.
+    pub(crate) merges_responses: bool,
 }
 
 /// The result of a request in a share session.
@@ -338,7 +340,8 @@ impl Service {
             availability: Availability {
                 is_idle: fetch.records == 0,
                 is_response_empty: fetch.records == 0,
-                accepts_last_delivery: source.turns.is_own(self.clock.wall_ms()),
+                accepts_last_delivery: !fetch.bounds.merges_responses
+                    || source.turns.is_own(self.clock.wall_ms()),
             },
         };
         let worker = &fetch.session.holder.worker;

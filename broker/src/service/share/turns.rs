@@ -1,6 +1,6 @@
 //! Lets the leaders of a topic take turns at the last deliveries of failed messages.
 //!
-//! A share consumer fetches from all nodes at once, and merges their responses into one poll. Two
+//! Java's consumer fetches from all nodes at once, and merges their responses into one poll. Two
 //! messages that failed in one poll would otherwise arrive together again, although each node
 //! delivers its own alone.
 
@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 
 use crate::cluster::{NodeId, SharedView, TopicView};
 
-/// The length of a turn, and of the pause after it.
-const TURN_MS: u64 = 250;
+/// The length of a turn, and of the pause after it. Together they differ from the usual wait of a
+/// fetch, 500 ms, or a client that visits the nodes in rotation could miss every turn.
+const TURN_MS: u64 = 200;
 
 /// This node's position among the nodes that lead a topic's partitions.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +39,7 @@ mod tests {
     #[test]
     fn a_pause_separates_the_turns_of_several_nodes() {
         let owners = |nodes| {
-            [0, 250, 500, 750, 1_000]
+            [0, 200, 400, 600, 800]
                 .map(|ms| (0..nodes).find(|&rank| Turns { rank, nodes }.is_own(ms)))
         };
         assert_eq!(owners(1), [Some(0); 5]);

@@ -2,8 +2,10 @@
 
 pub(super) mod receipts;
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use highwater_proto::v1;
 
 use super::check_max;
@@ -19,6 +21,8 @@ const BYTES_DEFAULT: u64 = 1 << 20;
 const BYTES_MAX: u64 = 2 << 20;
 /// The backoff after partitions that seemed ready delivered nothing.
 pub(super) const EMPTY_BACKOFF: Duration = Duration::from_millis(20);
+/// A shorter wait between a lock's start and its response is like the network's delay.
+const NEGLIGIBLE_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) fn parse_wait(wait_ms: u32) -> Result<Duration, BrokerError> {
     check_max("wait_ms_max", wait_ms as usize, WAIT_MS_MAX)?;
@@ -31,6 +35,13 @@ pub(super) fn bytes_max(requested: u32) -> u64 {
 
 pub(super) fn lock_ms(lock: Duration) -> u64 {
     u64::try_from(lock.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Shortens the reported lock by the time for which messages have waited for other partitions.
+pub(super) fn deduct_wait(delivery: &mut v1::WorkDelivery, waited: Duration) {
+    if waited > NEGLIGIBLE_WAIT {
+        delivery.lock_ms = delivery.lock_ms.saturating_sub(lock_ms(waited));
+    }
 }
 
 fn records(messages: &[v1::QueueMessage]) -> impl Iterator<Item = &v1::FetchedRecord> {
@@ -68,6 +79,9 @@ impl Service {
         };
         let level = self.node.shared_view().feature_level;
         let (mut delivery, mut pending) = (v1::WorkDelivery::default(), Vec::new());
+        // When the first of the locks began to run.
+        let locked_at = OnceLock::new();
+        let start_clock = || _ = locked_at.get_or_init(|| self.clock.monotonic());
         for partition in partitions {
             let acquiring =
                 async { self.queues.partition(queue, partition)?.acquire(worker, demand).await };
@@ -82,7 +96,11 @@ impl Service {
                 .messages
                 .extend(acquired.messages.into_iter().map(|it| to_wire(partition, it, level)));
             let bytes = held_bytes(&delivery.messages[taken_before..]);
-            pending.extend(acquired.pending.map(|locks| (partition, locks)));
+            match acquired.pending {
+                Some(locks) => pending.push((partition, locks)),
+                None if count > 0 && !worker.has_stream() => start_clock(),
+                None => {}
+            }
             // While the setting changes, partitions may differ.
             let shortest_ms = if taken_before == 0 { u64::MAX } else { delivery.lock_ms };
             delivery.lock_ms = lock_ms(acquired.lock).min(shortest_ms);
@@ -102,7 +120,10 @@ impl Service {
             }
         }
         if !pending.is_empty() {
-            wait_for_locks(&mut delivery.messages, pending).await?;
+            wait_for_locks(&mut delivery.messages, pending, &start_clock).await?;
+        }
+        if let Some(at) = locked_at.get() {
+            deduct_wait(&mut delivery, self.clock.monotonic().saturating_sub(*at));
         }
         for messages in delivery.messages.chunk_by(|a, b| partition_of(a) == partition_of(b)) {
             self.count_messages(queue, partition_of(&messages[0]), messages);
@@ -170,8 +191,10 @@ impl Service {
 async fn wait_for_locks(
     messages: &mut Vec<v1::QueueMessage>,
     pending: Vec<(u32, PendingLocks)>,
+    on_commit: &(dyn Fn() + Sync),
 ) -> Result<(), BrokerError> {
-    let commits: Vec<_> = pending.iter().map(|(_, locks)| locks.committed()).collect();
+    let commits: Vec<_> =
+        pending.iter().map(|(_, locks)| locks.committed().map_ok(|()| on_commit())).collect();
     let outcomes = futures::future::join_all(commits).await;
     for ((partition, locks), outcome) in pending.into_iter().zip(outcomes) {
         match outcome {

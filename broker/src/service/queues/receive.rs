@@ -10,7 +10,9 @@ use highwater_proto::internal::call_queue_request::Request;
 use highwater_proto::queue::RECEIPTS_MAX;
 use highwater_proto::v1;
 
-use super::delivery::{EMPTY_BACKOFF, bytes_max, held_bytes, lock_ms, parse_wait, payload_bytes};
+use super::delivery::{
+    EMPTY_BACKOFF, bytes_max, deduct_wait, held_bytes, lock_ms, parse_wait, payload_bytes,
+};
 use super::routing::call_for;
 use super::{count_or, worker_name};
 use crate::access::{Principal, Resource, Right};
@@ -98,6 +100,7 @@ impl Service {
             v1::WorkDelivery { lock_ms: lock_ms(queue.settings.lock), ..Default::default() };
         let why = format!("no partition of topic '{}' has a leader", queue.topic);
         let mut outcome = Err(BrokerError::NotReady { why }.into());
+        let mut locked_at = None;
         for node in nodes {
             let call = call_for(queue, Request::Acquire(demand.clone()));
             let delivery = match self.call_node(node, call).await {
@@ -111,6 +114,7 @@ impl Service {
             if delivery.messages.is_empty() {
                 continue;
             }
+            locked_at.get_or_insert_with(|| self.clock.monotonic());
             let bytes = held_bytes(&delivery.messages) as u64;
             demand.count_max = demand.count_max.saturating_sub(delivery.messages.len() as u64);
             demand.bytes_max = demand.bytes_max.saturating_sub(bytes);
@@ -120,6 +124,9 @@ impl Service {
             if delivery.must_drain || demand.count_max == 0 || demand.bytes_max == 0 {
                 break;
             }
+        }
+        if let Some(at) = locked_at {
+            deduct_wait(&mut all, self.clock.monotonic().saturating_sub(at));
         }
         outcome.map(|()| all)
     }

@@ -248,10 +248,12 @@ impl Machine {
         let used = others.map(|(_, queue)| queue.unacked_or_reserved());
         let keyed = self.queues.values().filter(|queue| queue.order() == QueueOrder::Key).count();
         let reason_bytes = self.queues.values().map(Queue::reason_bytes).sum();
+        // A leader of an earlier version would reject the receipts beyond `unacked_max`.
+        let look_ahead = if self.context.stores_locks { LOOK_AHEAD_MAX } else { 0 };
         let context = Context {
             is_handed_off: self.hand_off.forbids_locks(),
             unacked_elsewhere: used.fold(0, u64::saturating_add),
-            look_ahead: LOOK_AHEAD_MAX / keyed.max(1) as u64,
+            look_ahead: look_ahead / keyed.max(1) as u64,
             reason_room: REASONS_BYTES_MAX.saturating_sub(reason_bytes),
             ..self.context
         };

@@ -193,12 +193,6 @@ impl QueueState {
         unfinished
     }
 
-    /// Returns how many of the offsets are neither finished nor reopened.
-    pub(crate) fn never_finished(&self, offsets: Range<u64>) -> u64 {
-        let len = |range: Range<u64>| range.end - range.start;
-        len(offsets.clone()) - self.passed.within(offsets).map(len).sum::<u64>()
-    }
-
     /// Returns the messages that have failed or were reopened, by offset.
     pub(crate) fn failed(&self) -> &BTreeMap<u64, FailedMessage> {
         &self.failed

@@ -169,8 +169,7 @@ impl Queue {
             self.pending.has_gaps |= !unclaimed.is_empty();
             if self.context.stores_locks {
                 let removed = unclaimed.within(0..compacted_end);
-                self.pending.compacted +=
-                    removed.map(|it| self.state.never_finished(it)).sum::<u64>();
+                self.pending.compacted += removed.map(|it| it.end - it.start).sum::<u64>();
             }
         }
     }

@@ -82,14 +82,16 @@ impl Queue {
             stuck += std::mem::take(&mut dead_lettering);
         }
         let unfinished = self.context.log.high_watermark.saturating_sub(state.finished_count());
-        let expired = state.expired + state.compacted;
+        let finished = state.finished_count().saturating_sub(state.start_offset);
+        // An operator can retry a compacted offset, which is then counted again.
+        let expired = state.expired + state.compacted.min(finished.saturating_sub(state.expired));
         v1::QueueCounts {
             ready: unfinished.saturating_sub(in_flight + delayed + dead_lettering + stuck),
             in_flight,
             delayed,
             dead_lettering,
             stuck,
-            acknowledged: state.finished_count().saturating_sub(state.start_offset + expired),
+            acknowledged: finished.saturating_sub(expired),
             expired,
             dead_lettered: state.dead_lettered,
             dropped: state.dropped,

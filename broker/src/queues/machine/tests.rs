@@ -231,27 +231,24 @@ fn messages_that_wait_for_their_key_do_not_raise_the_limit_of_those_in_flight() 
 }
 
 #[test]
-fn compacted_messages_count_as_expired_once() {
+fn compacted_messages_count_as_expired_even_if_they_were_reopened() {
     for order in [QueueOrder::None, QueueOrder::Key] {
-        let mut partition = with_messages(4, |settings| settings.order = order);
-        (partition.log[1], partition.log[2]) = (Slot::Compacted, Slot::Compacted);
-        for _generation in 0..2 {
-            let delivered = partition.take(1);
-            assert_eq!(offsets(&delivered), [0, 3]);
-            for delivery in delivered {
+        let mut partition = with_messages(3, |settings| settings.order = order);
+        let drain = |partition: &mut TestPartition| {
+            partition.commit_all();
+            for delivery in partition.take(1) {
                 partition.act(Action::Acknowledge, delivery);
             }
-            partition.queue().retry(&Selection::Offsets(vec![1])).unwrap();
             partition.commit_all();
-            assert_eq!(offsets(&partition.take(1)), NONE);
-            partition.commit_all();
-            assert_eq!(
-                partition.counts(),
-                QueueCounts { acknowledged: 2, expired: 2, ..Default::default() }
-            );
-            partition.queue().seek(0).unwrap();
-            partition.commit_all();
-        }
+            (partition.counts().acknowledged, partition.counts().expired)
+        };
+        partition.log[1] = Slot::Compacted;
+        assert_eq!(drain(&mut partition), (2, 1));
+        partition.queue().retry(&Selection::Offsets(vec![0])).unwrap();
+        partition.log[0] = Slot::Compacted;
+        assert_eq!(drain(&mut partition), (1, 2));
+        partition.queue().seek(0).unwrap();
+        assert_eq!(drain(&mut partition), (1, 2));
     }
 }
 

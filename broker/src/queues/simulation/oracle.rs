@@ -231,10 +231,7 @@ impl Oracle {
         {
             let history = queue.messages.entry(*offset).or_default();
             removed += u64::from(!history.is_finished());
-            if history.state == State::Open
-                && !history.is_reopened
-                && !history.is_acknowledgement_requested
-            {
+            if history.state == State::Open && !history.is_acknowledgement_requested {
                 cluster.count("messages compacted");
                 unhandled += 1;
             }

@@ -68,8 +68,16 @@ impl QueuePartition {
     ) -> BoxFuture<'static, Result<Vec<Outcome>, BrokerError>> {
         let only_extends = settlements.iter().all(|it| matches!(it.action, Action::Extend));
         let worker = worker.clone();
-        self.submit(only_extends && worker.has_stream(), move |queue| {
-            queue.settle(&worker, &settlements)
+        let settled = self.submit(only_extends && worker.has_stream(), move |queue| {
+            (queue.late_acknowledgements(&settlements), queue.settle(&worker, &settlements))
+        });
+        let partition = self.clone();
+        Box::pin(async move {
+            let (late, mut outcomes) = settled.await?;
+            if !late.is_empty() {
+                Box::pin(partition.close_acknowledged(late, &mut outcomes)).await?;
+            }
+            Ok(outcomes)
         })
     }
 

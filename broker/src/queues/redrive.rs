@@ -1,5 +1,5 @@
 //! The operations on a partition's leader that close dead letters: redrive and dismissal, and also
-//! seek, retry and skip. [`LetterIndex`] has their rules.
+//! seek, retry, skip and late acknowledgements. [`LetterIndex`] has their rules.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::sync::MutexGuard;
 use super::dead_letters::{Origin, describe_letter, is_placeholder, push_copy, target_in};
 use super::leader::Resources;
 use super::letter_log::LetterLog;
-use super::machine::{LetterIndex, Queue, Reopening, Selection};
+use super::machine::{LetterIndex, Outcome, Queue, Reopening, Selection};
 use super::partition::QueuePartition;
 use super::reader::{Reader, offset_of};
 use crate::cluster::Node;
@@ -63,6 +63,28 @@ impl QueuePartition {
     pub(crate) async fn skip(&self, selection: Selection) -> Result<u64, BrokerError> {
         let skipped = self.supersede_letters(listed(&selection), false, |it| it.skip(&selection));
         skipped.await.map(|(unfinished, letters)| unfinished + letters)
+    }
+
+    /// Closes the letters of the [`Queue::late_acknowledgements`] that have succeeded.
+    pub(super) async fn close_acknowledged(
+        &self,
+        mut late: Vec<(usize, u64)>,
+        outcomes: &mut [Outcome],
+    ) -> Result<(), BrokerError> {
+        late.retain(|(index, _)| matches!(outcomes[*index], Outcome::Done));
+        let jobs: OffsetSet = late.iter().map(|(_, job)| *job..job + 1).collect();
+        match self.supersede_letters(jobs, false, |_| Ok(())).await {
+            Ok(_) => {}
+            // A limit keeps the letters waiting, so their jobs may be delivered again.
+            Err(BrokerError::InvalidArgument { .. }) => {
+                late.into_iter().for_each(|(index, _)| outcomes[index] = Outcome::Stale);
+            }
+            Err(_) => {
+                let why = "cannot close the dead letters of messages that were acknowledged late";
+                return Err(BrokerError::OutcomeUnknown { why });
+            }
+        }
+        Ok(())
     }
 
     fn is_being_restored(&self) -> bool {

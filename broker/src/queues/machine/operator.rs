@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use highwater_proto::internal::{FailedMessage, FailedMessageState, RedrivenLetters};
 
 use super::changes::Changes;
-use super::messages::{Selection, WorkerKind};
+use super::messages::{Action, Selection, Settlement, WorkerKind};
 use super::queue::Queue;
 use crate::error::BrokerError;
 
@@ -138,6 +138,26 @@ impl Queue {
             self.reset(offset);
         }
         Reopening::Open
+    }
+
+    /// Returns the acknowledgements of messages that may have a dead letter. Each is an index among
+    /// all receipts, and an offset.
+    pub(in crate::queues) fn late_acknowledgements(
+        &self,
+        settlements: &[Settlement],
+    ) -> Vec<(usize, u64)> {
+        if self.letter_group().is_none() {
+            return Vec::new();
+        }
+        let receipts = settlements.iter().flat_map(|settlement| {
+            settlement.receipts.iter().map(|receipt| (&settlement.action, receipt.offset))
+        });
+        let late = receipts.enumerate().filter(|&(_, (action, offset))| {
+            matches!(action, Action::Acknowledge)
+                && !self.locks.contains_key(&offset)
+                && (self.is_finishing(offset) || self.letters_in_flight().contains(&offset))
+        });
+        late.map(|(index, (_, offset))| (index, offset)).collect()
     }
 
     /// Returns whether the message at `offset` precedes the queue's start.

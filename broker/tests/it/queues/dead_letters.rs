@@ -20,7 +20,7 @@ fn all() -> Letters {
 impl Fixture {
     /// Starts a queue that has dead-lettered `count` jobs.
     async fn start(count: usize) -> Self {
-        let broker = TestBroker::start().await;
+        let broker = TestBroker::start_with(|config| config.topics.retention_check_ms = 50).await;
         let client = Client::connect(&broker.broker.client_addr().to_string()).await.unwrap();
         let (clients, queue) = (broker.clients(), Queue::new(&broker.clients()));
         clients.create_topic(TOPIC, 1).await;
@@ -123,4 +123,60 @@ async fn retention_of_letters_follows_their_topic() {
     assert_ne!(kept("other.dead-letter").await, "-1");
     queue.update(&[("dead_letter_topic", "other.dead-letter")], &[]).await.unwrap();
     assert_eq!(kept("other.dead-letter").await, "-1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_acknowledgement_closes_the_letter() {
+    let it = Fixture::start(1).await;
+    it.queue.update(&[("lock", "100ms"), ("max_deliveries", "1")], &[]).await.unwrap();
+    it.broker.clients().publish(TOPIC, 0, &["slow"]).await;
+    let slow = it.queue.take(1).await;
+    it.queue.until_counts(|counts| counts.dead_lettered == 2).await;
+    assert!(it.queue.settle(SettleAction::Acknowledge, &slow).await.is_empty());
+    assert_eq!(it.waiting().await, [0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letter_of_a_queue_cannot_be_dismissed_as_a_groups() {
+    let it = Fixture::start(1).await;
+    let step = it.admin.dismiss(Letters::of_group(QUEUE)).await.unwrap();
+    assert_eq!((step.dismissed, step.rejected), (0, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_keeps_the_letter_of_a_compacted_job() {
+    let it = Fixture::start(1).await;
+    let clients = it.broker.clients();
+    let records = vec![v1::Record { key: Some("k".into()), ..record("job") }; 2];
+    let request = v1::ProduceRequest { topic: TOPIC.into(), records, ..Default::default() };
+    clients.producer().produce(request).await.unwrap();
+    it.settle(SettleAction::Reject, 2).await;
+    let compact =
+        [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
+    it.admin.update_topic(TOPIC, map(&compact), []).await.unwrap();
+    until("the compaction", || async {
+        let page = clients.fetch(TOPIC, 0, At::Offset(1)).await;
+        page.is_ok_and(|page| page.records.first().is_some_and(|first| first.offset == 2))
+    })
+    .await;
+    it.queue.retry(v1::QueueSelection { offsets: vec![1, 2], ..Default::default() }).await.unwrap();
+    assert_eq!(it.waiting().await, [0, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_partition_does_not_hold_back_the_next() {
+    let it = Fixture::start(2).await;
+    let clients = it.broker.clients();
+    let grow =
+        v1::TopicServiceUpdateRequest { name: TOPIC.into(), partitions: 2, ..Default::default() };
+    clients.topics().update(grow).await.unwrap();
+    clients.publish(TOPIC, 1, &["job"]).await;
+    it.settle(SettleAction::Reject, 1).await;
+    it.queue.update(&[("unacked_max", "1")], &[]).await.unwrap();
+    it.admin.redrive(all().limit(1)).await.unwrap();
+    let mut step = it.admin.redrive(all()).await.unwrap();
+    while step.reopened == 0 {
+        step = it.admin.redrive(step.next.unwrap()).await.unwrap();
+    }
+    assert_eq!(it.waiting().await, [1]);
 }

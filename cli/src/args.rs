@@ -363,6 +363,9 @@ pub(crate) enum Group {
     Redrive {
         #[command(flatten)]
         group: GroupLetterArgs,
+        /// Also publish to a compacted topic, where a letter replaces any newer value of its key.
+        #[arg(long)]
+        republish: bool,
         /// Also return selected letters that are not waiting. Their jobs may have succeeded.
         #[arg(long, requires = "ranges")]
         again: bool,

@@ -82,6 +82,7 @@ impl Letters {
     }
 
     /// Lets a redrive publish a queue's letter to its topic, for every reader, if the original is gone.
+    /// A group needs this for a compacted topic, where a copy replaces any newer value of its key.
     pub fn republish(mut self, republish: bool) -> Self {
         self.request.republish = republish;
         self

@@ -211,8 +211,8 @@ fn validate(request: &mut Request) -> Result<(), BrokerError> {
         Err(invalid("queue", "specify either a queue or a dead-letter topic"))
     } else if is_queue && !request.group.is_empty() {
         Err(invalid("group", "does not apply to a queue"))
-    } else if request.republish && !(is_redrive && is_queue) {
-        Err(invalid("republish", "applies only to the redrive of a queue"))
+    } else if request.republish && !is_redrive {
+        Err(invalid("republish", "applies only to a redrive"))
     } else if request.again && (!is_redrive || request.ranges.is_empty()) {
         Err(invalid("again", "applies only to the redrive of selected letters"))
     } else if request.ranges.iter().any(|it| !(0..it.end_offset).contains(&it.start_offset)) {

@@ -110,7 +110,8 @@ pub(crate) enum Queue {
         name: String,
         #[command(flatten)]
         letters: LetterArgs,
-        /// If an original was deleted, publish its dead letter to the topic, for every reader.
+        /// If an original was deleted, publish its dead letter to the topic, for every reader. In a
+        /// compacted topic, it replaces the newer value of its key.
         #[arg(long)]
         republish: bool,
         /// Also return selected letters that are not waiting. Their jobs may have succeeded.

@@ -86,6 +86,11 @@ pub(super) async fn redrive(
     let LetterStep { reopened, republished, missing, lost, dismissed, expired, rejected, .. } =
         total;
     let mut summary = format!("returned {} dead letter(s)", reopened + republished);
+    if reopened + republished + dismissed + missing + lost + rejected == 0
+        && !args.ranges.is_empty()
+    {
+        summary += ": no letter is waiting at those positions";
+    }
     if republished > 0 {
         summary += &format!(", {republished} of them as new events");
     }
@@ -132,15 +137,18 @@ pub(super) async fn warn_if_waiting(admin: &Admin, queue: &str) {
 }
 
 fn warn(total: &LetterStep) {
-    let why = total.rejection.as_deref().unwrap_or_default().escape_debug();
+    let why = total.rejection.as_deref().unwrap_or_default().replace(char::is_control, " ");
     let warnings = [
-        (total.missing, "keep waiting: their originals were deleted; --republish publishes them"),
+        (
+            total.missing,
+            "keep waiting: their originals were deleted; --republish publishes them, which in a compacted topic replaces newer values",
+        ),
         (
             total.lost,
             "cannot be returned: their originals were deleted before they could be copied",
         ),
         (total.expired, "expired or were deleted while they were waiting"),
-        (total.rejected, &format!("were rejected, and keep waiting: {why}")),
+        (total.rejected, &format!("were left unchanged ({why})")),
     ];
     for (count, what) in warnings.into_iter().filter(|(count, _)| *count > 0) {
         notice(&format!("warning: {count} dead letter(s) {what}"));

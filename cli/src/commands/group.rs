@@ -26,8 +26,13 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
             output::show(session.format(out), &GroupView::from(group).held_by(blocking), describe)
         }
         Group::DeadLetters(group) => dead_letters::list(session, group.all(), &group.letters).await,
-        Group::Redrive { group, again } => {
-            dead_letters::redrive(session, group.all().again(again), &group.letters).await
+        Group::Redrive { group, republish, again } => {
+            dead_letters::redrive(
+                session,
+                group.all().republish(republish).again(again),
+                &group.letters,
+            )
+            .await
         }
         Group::Dismiss(group) => dead_letters::dismiss(session, group.all(), &group.letters).await,
         Group::Lag { name, out } => {

@@ -3857,7 +3857,8 @@ pub struct DeadLetterServiceProcessRequest {
     /// 0 means that limit.
     #[prost(uint32, tag = "6")]
     pub count_max: u32,
-    /// When redriving a queue: publishes a letter whose original is gone to the queue's topic.
+    /// When redriving a queue: publishes a letter whose original is gone to the queue's topic. For a
+    /// group: allows copies in a compacted topic, where they replace newer values of their keys.
     #[prost(bool, tag = "7")]
     pub republish: bool,
     /// When redriving `ranges`: includes letters that are not waiting, although their jobs may be done.

@@ -15,6 +15,7 @@ use ring::digest::{Context, SHA256};
 
 use super::{Outcome, Request, ReturnedLetters, STEP_TIME_MAX};
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::groups::requeue_group_of;
 use crate::net::InFlight;
@@ -231,6 +232,16 @@ impl Pass<'_> {
     fn destination(&self, letter: &v1::DeadLetter) -> Result<v1::QueueOffset, BrokerError> {
         self.check_not_of_queue(letter)?;
         let (topic, origin) = (&self.request.topic, &letter.original_topic);
+        let found = self.service.node.topic(origin, "");
+        if !self.request.republish
+            && self.service.may_see(self.principal, Resource::Topic(origin))
+            && found.is_ok_and(|it| TopicConfig::read(&it.config).compact)
+        {
+            let why = format!(
+                "is required: in the compacted topic '{origin}', a copy replaces any newer value of its key"
+            );
+            return Err(invalid("republish", why));
+        }
         let original = letter.original.filter(|_| !origin.is_empty() && origin != topic);
         original.ok_or_else(|| {
             invalid("letter", "has no headers that name another topic as its origin")

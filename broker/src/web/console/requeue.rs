@@ -178,7 +178,8 @@ pub(super) async fn ask(
         p {
             "This publishes " strong { (letters) } " to the original topic and partition. "
             "The group that failed processes each again, and workers of other groups skip it. "
-            "Other consumers of that topic receive it a second time."
+            "Other consumers of that topic receive it a second time. "
+            "In a compacted topic, it replaces any newer value of its key."
         }
         @if is_again { p { "This includes letters that were returned before." } }
     };
@@ -272,6 +273,7 @@ pub(super) async fn many(
     let mut request = redrive(&topic, ranges.unwrap_or_default(), is_again);
     if fields.boolean("dismiss")? {
         request.set_action(DeadLetterAction::Dismiss);
+        request.republish = false;
     }
     let done = dead_letters::process(&web, &caller, request).await?;
     let more = u8::from(!done.cursor.is_empty());
@@ -288,7 +290,14 @@ fn redrive(
     again: bool,
 ) -> v1::DeadLetterServiceProcessRequest {
     let (action, topic) = (DeadLetterAction::Redrive.into(), topic.to_owned());
-    v1::DeadLetterServiceProcessRequest { action, topic, ranges, again, ..Default::default() }
+    v1::DeadLetterServiceProcessRequest {
+        action,
+        topic,
+        ranges,
+        again,
+        republish: true,
+        ..Default::default()
+    }
 }
 
 /// Returns one letter, whatever its state, and redirects to the copy.

@@ -147,4 +147,9 @@ async fn api_and_console_agree_on_dismissed_and_repeated_letters() {
     client.admin().delete_group(&format!("{TOPIC}.returned")).await.unwrap();
     assert_eq!(post(r#","letters":["0:1-2"]"#).await.json()["republished"], 1, "after a reset");
     assert_eq!(copies(&site).await, ["1:0", "1:1"]);
+
+    let compact = [("cleanup.policy".to_owned(), "compact".to_owned())];
+    client.admin().update_topic("orders", compact, []).await.unwrap();
+    assert_eq!(post("").await.json()["rejected"], 1, "a copy could replace a newer value");
+    assert_eq!(post(r#","republish":true"#).await.json()["republished"], 1);
 }

@@ -19,7 +19,7 @@ const DIRECTORIES: &[(&str, &str)] = &[
         "service",
         "queues schedules schemas transactions groups cluster replica access budget config error metrics net traces",
     ),
-    ("queues", "relay coordinator cluster replica budget error metrics"),
+    ("queues", "relay coordinator cluster replica time budget error metrics"),
     ("schedules", "relay coordinator cluster replica error metrics"),
     ("schemas", "coordinator cluster replica error metrics"),
     ("transactions", "groups coordinator cluster replica access error metrics"),

@@ -1,22 +1,12 @@
-//! Keeps a message that makes whole batches fail from using up the deliveries of the others.
-//!
-//! A message that has failed several times is a *suspect*, and never shares a response with
-//! messages that are not. Whether it is one follows from its stored failures, so every leader agrees.
+//! The leader memory for messages that may make others fail. `isolate.rs` has the rules.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::deliver::Next;
-use super::messages::{Availability, Worker, WorkerKind};
-use super::queue::Queue;
+use super::messages::Worker;
 
 /// After this many lost workers, a message is delivered only to a worker that holds nothing else.
 pub(super) const LOST_WORKERS_MAX: u32 = 2;
-/// After this many failures, a message is a suspect however many deliveries it has left. With its
-/// default limit, Kafka begins to shrink deliveries at the same point.
-const SUSPECT_FAILURES: u32 = 3;
-/// This many of a message's last deliveries have a response to themselves.
-const SINGLE_DELIVERIES: u32 = 2;
 
 /// The state of delivering a queue's suspects.
 #[derive(Debug, Default)]
@@ -32,85 +22,4 @@ pub(super) struct Suspects {
     /// The number of suspects that have succeeded since one failed. A response may have one more
     /// than that, so responses double in size after an outage.
     pub(super) successes: usize,
-}
-
-impl Queue {
-    /// Returns whether the message has failed, and has at most `count` deliveries left.
-    fn is_within_last(&self, offset: u64, count: u32) -> bool {
-        self.failures(offset)
-            >= self.definition.settings.max_deliveries.saturating_sub(count).max(1)
-    }
-
-    fn lost_workers(&self, offset: u64) -> u32 {
-        self.failure(offset).map_or(0, |failed| failed.lost_workers)
-    }
-
-    pub(super) fn is_suspect(&self, offset: u64) -> bool {
-        self.failure(offset)
-            .is_some_and(|it| it.failures >= SUSPECT_FAILURES || self.needs_own_response(offset))
-    }
-
-    fn needs_own_response(&self, offset: u64) -> bool {
-        self.is_within_last(offset, SINGLE_DELIVERIES)
-            || self.lost_workers(offset) >= LOST_WORKERS_MAX
-    }
-
-    /// Returns whether the worker must hold nothing else. That costs it all its concurrency, so it
-    /// takes a lost worker, or a Kafka client, which merges responses into one poll.
-    pub(super) fn needs_idle_worker(&self, offset: u64, worker: &Worker) -> bool {
-        let lost_workers = self.lost_workers(offset);
-        lost_workers >= LOST_WORKERS_MAX
-            || ((lost_workers > 0 || worker.kind == WorkerKind::Member)
-                && self.is_within_last(offset, 1))
-    }
-
-    /// Returns the suspect whose turn it is.
-    pub(super) fn due_suspect(&self) -> Option<u64> {
-        let next = self.suspects.ready.range(self.suspects.turn..).next();
-        next.copied().filter(|offset| *offset < self.visible_end())
-    }
-
-    /// Returns the next step for the suspect `first`, or `None` if this worker passes it over.
-    pub(super) fn next_for_suspect(
-        &mut self,
-        first: u64,
-        worker: &Worker,
-        availability: Availability,
-        wanted: usize,
-    ) -> Option<Next> {
-        if !availability.accepts_last_delivery && self.is_within_last(first, 1) {
-            return None;
-        }
-        if self.needs_idle_worker(first, worker) {
-            if availability.is_idle && !self.has_locks_of(worker) {
-                return Some(Next::ReadAlone(first));
-            }
-            return self.must_drain(worker).then_some(Next::Drain);
-        }
-        if !availability.is_response_empty {
-            return Some(Next::Respond);
-        }
-        let following = self.suspects.ready.range(first..self.visible_end()).copied();
-        let together = following.take_while(|offset| !self.needs_own_response(*offset));
-        let others = together.take(wanted.min(self.suspects.successes.saturating_add(1))).skip(1);
-        Some(Next::ReadSuspects([first].into_iter().chain(others).collect()))
-    }
-
-    /// Chooses one busy worker to become idle for a suspect, while the others continue.
-    fn must_drain(&mut self, worker: &Worker) -> bool {
-        let (now, draining) = (self.now(), &mut self.suspects.draining);
-        draining.take_if(|(_, until)| *until <= now);
-        let until = now + self.definition.settings.lock;
-        worker.kind != WorkerKind::Request
-            && draining.get_or_insert_with(|| (worker.clone(), until)).0.is(worker)
-    }
-
-    /// Decides again which ready messages are suspects, after `max_deliveries` has changed.
-    pub(super) fn review_suspects(&mut self) {
-        let is_ready = |it: &u64| self.ready.contains(*it) || self.suspects.ready.contains(it);
-        for offset in self.state.failed().keys().copied().filter(is_ready).collect::<Vec<_>>() {
-            self.hold_back(offset..offset + 1);
-            self.offer(offset);
-        }
-    }
 }

@@ -20,7 +20,7 @@ INTENDED = [
         "ShareFetch of *, after [34] deliveries.*.acquired_records",
         kafka=(),
         highwater=(),
-        reason="Kafka halves the fourth delivery and isolates the fifth; Highwater isolates both",
+        reason="Kafka halves the fourth delivery and isolates the fifth; Highwater starts the fourth with one record",
         changes_state=True,
     ),
 ]

@@ -110,6 +110,10 @@ impl Queue {
             let ready: Vec<u64> = ready.take(wanted).collect();
             match self.admissible().min(wanted as u64) {
                 _ if !ready.is_empty() => return Next::Read(ready),
+                0 if from.is_none() && self.suspects.yields => {
+                    self.suspects.yields = false;
+                    return self.next(worker, availability, from, wanted);
+                }
                 0 if from.is_none() && suspect.is_none() && self.suspects.turn > 0 => {
                     self.suspects.turn = 0;
                     return self.next(worker, availability, from, wanted);
@@ -195,6 +199,7 @@ impl Queue {
             false => (duration.min(LOCK_RELIANCE), Durability::Memory),
         };
         let are_suspects = offsets.iter().all(|offset| self.suspects.ready.contains(offset));
+        self.suspects.yields = false;
         if self.due_suspect().is_none() {
             self.suspects.turn = 0;
         }

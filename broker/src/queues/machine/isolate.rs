@@ -11,8 +11,8 @@ use super::suspects::LOST_WORKERS_MAX;
 /// After this many failures, a message is a suspect however many deliveries it has left. With its
 /// default limit, Kafka begins to shrink deliveries at the same point.
 const SUSPECT_FAILURES: u32 = 3;
-/// This many of a message's last deliveries have a response to themselves.
-const SINGLE_DELIVERIES: u32 = 2;
+/// The size of a response with next-to-last deliveries. If it fails, each needs its own.
+const NEXT_TO_LAST_MAX: usize = 16;
 
 impl Queue {
     /// Returns whether the message has failed, and has at most `count` deliveries left.
@@ -26,13 +26,18 @@ impl Queue {
     }
 
     pub(super) fn is_suspect(&self, offset: u64) -> bool {
-        self.failure(offset)
-            .is_some_and(|it| it.failures >= SUSPECT_FAILURES || self.needs_own_response(offset))
+        self.failure(offset).is_some_and(|it| {
+            it.failures >= SUSPECT_FAILURES
+                || it.lost_workers >= LOST_WORKERS_MAX
+                || self.is_within_last(offset, 2)
+        })
     }
 
-    fn needs_own_response(&self, offset: u64) -> bool {
-        self.is_within_last(offset, SINGLE_DELIVERIES)
-            || self.lost_workers(offset) >= LOST_WORKERS_MAX
+    /// Returns whether the message shares its response with no other suspect. Kafka clients get
+    /// groups for as long as possible, because a response can cost them a wait at every other node.
+    fn needs_own_response(&self, offset: u64, worker: &Worker) -> bool {
+        self.is_within_last(offset, 1)
+            || (worker.kind != WorkerKind::Member && self.lost_workers(offset) >= LOST_WORKERS_MAX)
     }
 
     /// Returns whether the worker must hold nothing else. That costs it all its concurrency, so it
@@ -47,7 +52,7 @@ impl Queue {
     /// Returns the suspect whose turn it is.
     pub(super) fn due_suspect(&self) -> Option<u64> {
         let next = self.suspects.ready.range(self.suspects.turn..).next();
-        next.copied().filter(|offset| *offset < self.visible_end())
+        next.copied().filter(|offset| *offset < self.visible_end() && !self.suspects.yields)
     }
 
     /// Returns the next step for the suspect `first`, or `None` if this worker passes it over.
@@ -62,16 +67,20 @@ impl Queue {
             return None;
         }
         if self.needs_idle_worker(first, worker) {
-            if availability.is_idle && !self.has_locks_of(worker) {
+            if !availability.is_idle || self.has_locks_of(worker) {
+                return self.must_drain(worker).then_some(Next::Drain);
+            }
+            if self.needs_own_response(first, worker) {
                 return Some(Next::ReadAlone(first));
             }
-            return self.must_drain(worker).then_some(Next::Drain);
         }
         if !availability.is_response_empty {
             return Some(Next::Respond);
         }
         let following = self.suspects.ready.range(first..self.visible_end()).copied();
-        let together = following.take_while(|offset| !self.needs_own_response(*offset));
+        let together = following.take_while(|offset| !self.needs_own_response(*offset, worker));
+        let wanted =
+            if self.is_within_last(first, 2) { wanted.min(NEXT_TO_LAST_MAX) } else { wanted };
         let others = together.take(wanted.min(self.suspects.successes.saturating_add(1))).skip(1);
         Some(Next::ReadSuspects([first].into_iter().chain(others).collect()))
     }

@@ -142,7 +142,8 @@ impl Model {
             let is_overtaken =
                 |it: &u64| self.is_deliverable(*it) && !may_wait(*it) && !self.is_suspect(*it);
             match self.is_suspect(offset) {
-                true => assert_eq!(deliveries.len(), 1),
+                true if delivery.count == DELIVERIES_MAX => assert_eq!(deliveries.len(), 1),
+                true => assert!(deliveries.iter().all(|it| self.is_suspect(it.receipt.offset))),
                 false => assert_eq!((0..offset).find(is_overtaken), None),
             }
             assert!(

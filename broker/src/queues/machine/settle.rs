@@ -136,7 +136,10 @@ impl Queue {
     fn act(&mut self, worker: &Worker, action: &Action, offset: u64) -> Outcome {
         match action {
             Action::Acknowledge => {
-                self.suspects.successes += usize::from(self.is_suspect(offset));
+                if self.is_suspect(offset) {
+                    self.suspects.successes += 1;
+                    self.suspects.yields = true;
+                }
                 self.acknowledge(offset);
             }
             Action::Retry { delay, reason } => {

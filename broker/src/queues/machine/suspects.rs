@@ -19,6 +19,8 @@ pub(super) struct Suspects {
     /// Suspects take turns from this offset on, and other messages get a turn after the last. So one
     /// that keeps failing without a backoff starves neither.
     pub(super) turn: u64,
+    /// Whether other messages get a turn now, as they do after each suspect that succeeds.
+    pub(super) yields: bool,
     /// The number of suspects that have succeeded since one failed. A response may have one more
     /// than that, so responses double in size after an outage.
     pub(super) successes: usize,

@@ -100,3 +100,19 @@ fn a_last_delivery_waits_for_an_empty_response_and_for_its_turn() {
     assert_eq!(next(Worker::member("a"), Availability::SERVED), Next::Drain);
     assert_eq!(next(Worker::member("a"), Availability::IDLE), Next::ReadAlone(0));
 }
+
+#[test]
+fn after_closed_sessions_suspects_come_in_growing_groups_between_other_messages() {
+    let (mut partition, member) = (without_backoff(7, 5), Worker::member("a"));
+    for _ in 0..2 {
+        partition.acquire(&member, 10);
+        partition.queue().disconnect(&member, Disconnect::Lost);
+        partition.commit_all();
+    }
+    partition.publish([""]);
+    for expected in [0..1, 7..8, 1..3, 3..7] {
+        let batch = partition.acquire(&member, 10);
+        assert_eq!(offsets(&batch), expected.collect::<Vec<u64>>());
+        partition.settle_all(&member, &Action::Acknowledge, &batch);
+    }
+}

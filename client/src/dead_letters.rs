@@ -183,6 +183,8 @@ impl Admin {
         }
         let (retry_mode, count_max) = match action {
             DeadLetterAction::List => (RetryMode::Always, LISTED_MAX),
+            // With a limit, a repeated step would take further letters.
+            _ if limit == u64::MAX && !request.again => (RetryMode::Always, CHANGED_MAX),
             _ => (RetryMode::IfNotApplied, CHANGED_MAX),
         };
         request.set_action(action);
@@ -191,7 +193,7 @@ impl Admin {
             async |channel, request| DeadLetterServiceClient::new(channel).process(request).await;
         let step = self.call(retry_mode, request.clone(), call).await?;
         let done = step.letters.len() as u64 + step.reopened + step.republished + step.dismissed;
-        let limit = limit.saturating_sub(done);
+        let limit = if limit == u64::MAX { limit } else { limit.saturating_sub(done) };
         request.cursor = step.cursor;
         let letter = |it: v1::DeadLetter| Letter {
             partition: it.partition,

@@ -22,7 +22,7 @@ use crate::replica::{Conditions, MaySync, OffsetSet, stamp_idempotency_key};
 
 /// A call that has made progress ends after this long, well within the deadline of a peer's call.
 const TIME_MAX: Duration = Duration::from_secs(2);
-/// The backoff while a message's state is changing, or the queue is full.
+/// The backoff while a message's state is changing.
 const BUSY_BACKOFF: Duration = Duration::from_millis(5);
 /// The most letters in an index. Later ones are read when earlier ones have been closed.
 const INDEXED_MAX: usize = 1_000_000;
@@ -380,7 +380,7 @@ impl Pass<'_> {
             match self.source.call(|queue| self.index.redrive(queue, job)).await?? {
                 Reopening::Open => return Ok(true),
                 Reopening::Gone => return Ok(false),
-                _ if !self.is_late() => tokio::time::sleep(BUSY_BACKOFF).await,
+                Reopening::Busy if !self.is_late() => tokio::time::sleep(BUSY_BACKOFF).await,
                 Reopening::Full => {
                     return Err(self.source.call(|queue| queue.too_many_unacknowledged()).await?);
                 }

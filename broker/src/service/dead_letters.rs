@@ -77,7 +77,6 @@ impl Service {
             Some(queue) => self.count_queue_letters(queue, &cursor.topic_id).await?,
             None => self.count_group_letters(principal, &request).await?,
         };
-        let may_postpone = queue.is_some() && !is_list && !request.again;
         let ends_at = self.clock.monotonic() + STEP_TIME_MAX;
         while cursor.partition < partitions && self.clock.monotonic() < ends_at {
             let done = u32::try_from(letters_done(&total)).unwrap_or(u32::MAX);
@@ -91,6 +90,8 @@ impl Service {
                 Some(queue) => self.queue_step(queue, cursor.partition, step, &request).await,
                 None => self.group_step(principal, in_flight, cursor.partition, step).await,
             };
+            let may_postpone =
+                queue.is_some() && !is_list && !request.again && cursor.partition + 1 < partitions;
             let part = match part {
                 Ok(part) => part,
                 // A full partition must not hold back the others.

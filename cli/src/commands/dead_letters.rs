@@ -81,7 +81,11 @@ pub(super) async fn redrive(
     let total =
         all_steps(session, "redriving", args.select(all), async |it| admin.redrive(it).await);
     let hint = "repeat the command once workers have made room";
-    let total = total.await.map_err(|failure| failure.hint_if(reason::OVERLOADED, hint))?;
+    let total = total.await.map_err(|failure| {
+        let unknown =
+            "some letters may have been returned; 'dead-letters' lists those that still wait";
+        failure.hint_if(reason::OVERLOADED, hint).hint_if(reason::CONNECTION, unknown)
+    })?;
     warn(&total);
     let LetterStep { reopened, republished, missing, lost, dismissed, expired, rejected, .. } =
         total;
@@ -141,7 +145,7 @@ fn warn(total: &LetterStep) {
     let warnings = [
         (
             total.missing,
-            "keep waiting: their originals were deleted; --republish publishes them, which in a compacted topic replaces newer values",
+            "keep waiting: the queue no longer has their originals; --republish publishes them, which in a compacted topic replaces newer values",
         ),
         (
             total.lost,

@@ -91,7 +91,16 @@ impl Service {
             self.store_returned_letters(principal, &returned).await?;
             returned = self.fetch_returned(&topic).await?;
         }
+        let committed = match self.queue(&request.group, 0).is_ok() {
+            true => {
+                self.retry_until_coordinator(|| self.fetch_offsets_anywhere(&request.group))
+                    .await?
+                    .offsets
+            }
+            false => Vec::new(),
+        };
         let mut pass = Pass {
+            committed,
             service: self,
             principal,
             in_flight,
@@ -123,6 +132,8 @@ struct Pass<'a> {
     request: &'a Request,
     partition: u32,
     returned: ReturnedLetters,
+    /// The selected group's offsets, if a queue has its name and writes the same headers.
+    committed: Vec<v1::CommittedOffset>,
     ends_at: Duration,
     /// The first offset that has not been examined.
     position: i64,
@@ -221,7 +232,15 @@ impl Pass<'_> {
     /// Fails for a queue's letter, whose state only that queue has.
     fn check_not_of_queue(&self, letter: &v1::DeadLetter) -> Result<(), BrokerError> {
         let (topic, group, origin) = (&self.request.topic, &letter.group, &letter.original_topic);
-        if !self.service.is_letter_of_queue(self.principal, topic, group, origin) {
+        let has_passed = |it: &v1::CommittedOffset| {
+            it.topic == *origin
+                && letter
+                    .original
+                    .is_some_and(|at| at.partition == it.partition && at.offset < it.offset)
+        };
+        if self.committed.iter().any(has_passed)
+            || !self.service.is_letter_of_queue(self.principal, topic, group, origin)
+        {
             return Ok(());
         }
         let why = format!("belongs to queue '{group}'; redrive that queue, or dismiss it there");

@@ -217,7 +217,10 @@ impl Service {
     }
 
     /// Repeats an idempotent call while the group has no coordinator.
-    async fn retry_until_coordinator<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, CallError>
+    pub(super) async fn retry_until_coordinator<T, F>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, CallError>
     where
         F: Future<Output = Result<T, CallError>>,
     {

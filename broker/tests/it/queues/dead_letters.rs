@@ -141,6 +141,13 @@ async fn letter_of_a_queue_cannot_be_dismissed_as_a_groups() {
     let it = Fixture::start(1).await;
     let step = it.admin.dismiss(Letters::of_group(QUEUE)).await.unwrap();
     assert_eq!((step.dismissed, step.rejected), (0, 1));
+
+    // A group of the same name has read that event, so the letter may be its own.
+    let offsets =
+        vec![v1::CommittedOffset { topic: TOPIC.into(), offset: 1, ..Default::default() }];
+    let commit = v1::CommitOffsetsRequest { group: QUEUE.into(), offsets };
+    it.broker.clients().groups().commit_offsets(commit).await.unwrap();
+    assert_eq!(it.admin.dead_letters(Letters::of_group(QUEUE)).await.unwrap().letters.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

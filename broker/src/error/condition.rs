@@ -45,7 +45,7 @@ pub enum ConditionError {
         "the records belong to partitions {0} and {1}, but an expected offset or a fence applies to one; specify a partition"
     )]
     SeveralPartitions(u32, u32),
-    /// The idempotency key, or a schedule's request ID, belongs to a request with other contents.
+    /// The idempotency key belongs to an HTTP request with other contents.
     #[error(
         "the idempotency key was first used for a request with different contents; use a new key"
     )]

@@ -35,7 +35,6 @@ use crate::cluster::{Node, TopicView};
 use crate::coordinator::{Coordinators, InternalTopic, Now};
 use crate::env::{self, Clock, Tasks};
 use crate::error::{BrokerError, check_feature_level};
-use crate::fingerprint::Fingerprint;
 use crate::join::join_all;
 use crate::metrics::Metrics;
 use crate::relay::RelaySender;
@@ -120,11 +119,10 @@ impl Schedules {
         topic: &TopicView,
         user: Option<&str>,
         request: v1::ScheduleServiceCreateRequest,
+        fingerprint: Option<u32>,
         deadline: Deadline,
     ) -> Result<Vec<v1::Schedule>, ScheduleError> {
         let request_id = self.request_id(request.request_id);
-        let fingerprint =
-            (request.request_id != 0).then(|| Fingerprint::of_schedules(&request.schedules));
         let (series, first_unique): (u16, u128) = self.random.lock().random();
         let mut by_partition: BTreeMap<u32, (Vec<u32>, Vec<v1::NewSchedule>)> = BTreeMap::new();
         for (position, mut new) in (0_u32..).zip(request.schedules) {

@@ -254,10 +254,7 @@ impl Service {
             (None, Some(required)) => {
                 let ValidConditions { expected, idempotency_key } = *required;
                 let (batch, header) = match idempotency_key {
-                    Some(key) => {
-                        let stamping = self.stamp_key(&topic.name, &handle, batch, &header, &key);
-                        forbid_sync_after_wait(Box::pin(stamping), &mut may_sync).await?
-                    }
+                    Some(key) => self.stamp_key(&batch, &header, &key)?,
                     None => (batch, header),
                 };
                 let ticket = handle.append_if(batch, &header, conditions, expected, may_sync)?;

@@ -2,7 +2,7 @@
 //! apply to, and claims fences. The leader evaluates them (`replica/core/conditions.rs`).
 
 use bytes::Bytes;
-use highwater_proto::batch::{self, BatchHeader, BatchLimits, Compression, ValidateDepth};
+use highwater_proto::batch::BatchHeader;
 use highwater_proto::conditions::{SeveralPartitions, check_name, common_partition};
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
@@ -17,11 +17,10 @@ use super::{
 };
 use crate::access::{Principal, Resource, Right};
 use crate::error::{BrokerError, ConditionError, check_feature_level};
-use crate::fingerprint::Fingerprint;
 use crate::join::join_all;
 use crate::net::InFlight;
 use crate::replica::{
-    CONDITIONS_LEVEL, Expectations, FINGERPRINTS_LEVEL, PartitionHandle, stamp_fingerprint,
+    CONDITIONS_LEVEL, Expectations, FINGERPRINTS_LEVEL, stamp_fingerprint, stamp_idempotency_key,
     stamped_fingerprint,
 };
 
@@ -73,34 +72,19 @@ impl Service {
         check_feature_level("conditional publishing", CONDITIONS_LEVEL, self.node.feature_level())
     }
 
-    /// Stamps a validated batch with its idempotency key and its fingerprint.
-    pub(super) async fn stamp_key(
+    /// Stamps a validated batch with its idempotency key. It keeps the fingerprint of an HTTP
+    /// request if the cluster can store that.
+    pub(super) fn stamp_key(
         &self,
-        topic: &str,
-        handle: &PartitionHandle,
-        batch: Bytes,
+        batch: &[u8],
         header: &BatchHeader,
         key: &str,
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
-        let fingerprint = match stamped_fingerprint(header) {
-            _ if self.node.feature_level() < FINGERPRINTS_LEVEL => 0,
-            // The node that encoded the batch has hashed its whole request.
-            Some(fingerprint) => fingerprint,
-            None if header.compression()? == Compression::None => {
-                Fingerprint::of_batch(batch.clone())?
-            }
-            None => {
-                let (bytes, batch) = (batch.len(), batch.clone());
-                let hash = move |decompressed_bytes_max| {
-                    // This fails if the records need a larger share of the budget.
-                    let limits = BatchLimits { decompressed_bytes_max, ..BatchLimits::CEILING };
-                    batch::validate(&batch, ValidateDepth::Structure, &limits)?;
-                    Ok(Fingerprint::of_batch(batch.clone())?)
-                };
-                handle.decompressor().check_published(&self.tasks, topic, bytes, hash).await?
-            }
-        };
-        Ok(stamp_fingerprint(&batch, key, fingerprint)?)
+        let is_supported = self.node.feature_level() >= FINGERPRINTS_LEVEL;
+        Ok(match stamped_fingerprint(header).filter(|_| is_supported) {
+            Some(fingerprint) => stamp_fingerprint(batch, key, fingerprint)?,
+            None => stamp_idempotency_key(batch, key)?,
+        })
     }
 
     /// Appends one batch to each of several partitions, unless one of them knows the idempotency

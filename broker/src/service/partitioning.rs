@@ -17,8 +17,6 @@ use super::visible_cluster::count;
 use super::{RequestConditions, Service, reject_internal_topic};
 use crate::cluster::topic_config::{TimestampPolicy, TopicConfig, requires_schemas};
 use crate::error::BrokerError;
-use crate::fingerprint::Fingerprint;
-use crate::replica::stamp_fingerprint;
 
 /// The timestamp that stands for none, as in Kafka.
 const NO_TIMESTAMP: i64 = -1;
@@ -76,12 +74,12 @@ impl Service {
         let timestamps = TimestampPolicy::read(&topic.config).allowed(|| now_ms);
         let mut builders: BTreeMap<u32, BatchBuilder> = BTreeMap::new();
         let mut record_partitions = Vec::with_capacity(records.len());
-        for (index, (requested, record)) in records.iter().enumerate() {
+        for (index, (requested, record)) in records.into_iter().enumerate() {
             let reject = |error: BrokerError| {
                 self.metrics.produce_failed(error.reason());
                 PublishError { index: Some(index), error: error.into() }
             };
-            let partition = match (*requested, &record.key) {
+            let partition = match (requested, &record.key) {
                 (Some(partition), _) => partition,
                 (None, Some(key)) if partitions > 0 => partition_for_key(key, partitions),
                 (None, _) => any,
@@ -94,16 +92,14 @@ impl Service {
                 builder.set_topic_limits(batch_limits(&config));
                 builder
             });
-            check_record(record, &config, timestamps.as_ref())
+            check_record(&record, &config, timestamps.as_ref())
                 .and_then(|()| record.push_to(builder, now_ms))
                 .map_err(|error| reject(with_index(error, index).into()))?;
             record_partitions.push(partition);
         }
-        let key = required.and_then(|it| it.conditions.idempotency_key.as_deref());
-        let keyed = key.map(|key| (key, fingerprint(&records, &record_partitions)));
-        drop(records);
         // A single batch is atomic anyway, and only its leader can recognize it as a retry.
-        let may_be_retry = builders.len() == 1 && key.is_some();
+        let may_be_retry = builders.len() == 1
+            && required.is_some_and(|it| it.conditions.idempotency_key.is_some());
         if let Some(mismatch) = mismatch.filter(|_| !may_be_retry) {
             return Err(self.reject_record(name, mismatch));
         }
@@ -113,12 +109,6 @@ impl Service {
             let batch = match builder.estimated_bytes() > BATCH_BYTES_MAX {
                 true => self.run_blocking("encoding a batch", move || Ok(builder.build()?)).await?,
                 false => builder.build().map_err(BrokerError::from)?,
-            };
-            let batch = match keyed {
-                Some((key, fingerprint)) => {
-                    stamp_fingerprint(&batch, key, fingerprint).map_err(BrokerError::from)?.0
-                }
-                None => batch,
             };
             batches.push((partition, batch));
         }
@@ -132,17 +122,6 @@ impl Service {
             Err(error) => Err(error),
         }
     }
-}
-
-/// Hashes a whole request, so that every partition detects a change to any record.
-fn fingerprint(records: &[(Option<u32>, v1::Record)], partitions: &[u32]) -> u32 {
-    let mut fingerprint = Fingerprint::new();
-    records.iter().for_each(|(_, record)| fingerprint.add_record(record));
-    // With one partition, the result equals that of the same records in a client's batch.
-    if partitions.windows(2).any(|pair| pair[0] != pair[1]) {
-        partitions.iter().for_each(|partition| fingerprint.add_number(Some((*partition).into())));
-    }
-    fingerprint.finish()
 }
 
 /// Applies the topic's rules that the builder does not know. The leader enforces them again.

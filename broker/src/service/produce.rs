@@ -20,9 +20,10 @@ use super::{AppendMode, BatchOrigin, RequestConditions, Service, with_deferred_i
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
+use crate::fingerprint::Fingerprint;
 use crate::join::join_all;
 use crate::net::{ByteBudget, InFlight};
-use crate::replica::CONDITIONS_LEVEL;
+use crate::replica::{CONDITIONS_LEVEL, stamp_fingerprint};
 use crate::traces;
 
 /// The permission to publish one request to a topic. It is obtained before the request's body is
@@ -77,7 +78,8 @@ impl PublishPermit<'_> {
         service.reconcile_quota(deposit, || request.encoded_len() as u64);
         service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
         service.authorize_auto_creation(principal, topic)?;
-        service.store_schedules(principal, request, None).await
+        let fingerprint = (request_id != 0).then(|| Fingerprint::of_schedules(&request.schedules));
+        service.store_schedules(principal, request, fingerprint, None).await
     }
 
     /// Like [`Self::publish`], but each record may ask for its own partition.
@@ -89,7 +91,8 @@ impl PublishPermit<'_> {
         Ok(self.publish_if(in_flight, records, None).await?.positions)
     }
 
-    /// Like [`Self::publish_each`], with optional conditions.
+    /// Like [`Self::publish_each`], with optional conditions. A repeated idempotency key must come
+    /// with the same records.
     pub(crate) async fn publish_if(
         self,
         in_flight: &InFlight,
@@ -106,8 +109,17 @@ impl PublishPermit<'_> {
         if let Some(required) = &required {
             service.place_records(topic, required, &mut records).await?;
         }
-        let PartitionedBatches { batches, record_partitions } =
+        let key = required.as_ref().and_then(|it| it.conditions.idempotency_key.as_deref());
+        let keyed = key.map(|key| (key, Fingerprint::of_records(&records)));
+        let PartitionedBatches { mut batches, record_partitions } =
             service.partition_records(topic, Compression::None, records, required.as_ref()).await?;
+        if let Some((key, contents)) = keyed {
+            // It covers the whole request, so that every partition detects a change to any record.
+            let fingerprint = contents.in_partitions(&record_partitions);
+            for (_, batch) in &mut batches {
+                *batch = stamp_fingerprint(batch, key, fingerprint).map_err(BrokerError::from)?.0;
+            }
+        }
         let request = v1::ProduceRequest { topic: topic.to_owned(), ..Default::default() };
         let acks =
             service.produce_each(in_flight, &request, batches, required.as_ref()).await?.acks;

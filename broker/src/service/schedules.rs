@@ -42,7 +42,7 @@ impl Service {
         }
         self.authorize_auto_creation(principal, &request.topic)?;
         let schedules =
-            self.store_schedules(principal, request, timeout).await.map_err(|it| it.error)?;
+            self.store_schedules(principal, request, None, timeout).await.map_err(|it| it.error)?;
         Ok(v1::ScheduleServiceCreateResponse { schedules })
     }
 
@@ -51,6 +51,7 @@ impl Service {
         &self,
         principal: &Principal,
         request: v1::ScheduleServiceCreateRequest,
+        fingerprint: Option<u32>,
         timeout: Option<Duration>,
     ) -> Result<Vec<v1::Schedule>, PublishError> {
         let deadline = self.schedules.deadline(timeout);
@@ -71,7 +72,8 @@ impl Service {
                 return Err(self.reject_record(&topic.name, mismatch));
             }
         }
-        let created = self.schedules.create(&topic, principal.user(), request, deadline);
+        let created =
+            self.schedules.create(&topic, principal.user(), request, fingerprint, deadline);
         Ok(created.await.map_err(CallError::from)?)
     }
 

@@ -1298,7 +1298,7 @@ pub struct CreateSchedules {
     /// The caller's name; empty if it has no credentials.
     #[prost(string, tag = "4")]
     pub user: ::prost::alloc::string::String,
-    /// A hash of the client's whole request. Absent from older nodes, and without a client's request ID.
+    /// A hash of a whole HTTP request that has an idempotency key. Absent from older nodes.
     #[prost(fixed32, optional, tag = "5")]
     pub fingerprint: ::core::option::Option<u32>,
 }

@@ -8725,7 +8725,7 @@ pub struct PublishConditions {
     #[prost(message, optional, tag = "2")]
     pub fence: ::core::option::Option<FenceClaim>,
     /// Identifies the batch among the partition's last 50,000 keyed batches; 1 to 255 bytes. A repeat
-    /// is acknowledged as a duplicate, or fails with ID_REUSED if its records differ. The key
+    /// is acknowledged as a duplicate, or fails with ID_REUSED if its record count differs. The key
     /// replaces the batch's producer id, so the batch consumes no sequence number.
     #[prost(string, optional, tag = "3")]
     pub idempotency_key: ::core::option::Option<::prost::alloc::string::String>,
@@ -13038,8 +13038,7 @@ pub struct ScheduleServiceCreateRequest {
     #[prost(message, repeated, tag = "2")]
     pub schedules: ::prost::alloc::vec::Vec<NewSchedule>,
     /// A random number that stays the same when the request is retried. A retry then changes nothing,
-    /// up to 5 minutes after the schedule was published or cancelled. If its schedules differ, it fails
-    /// with ID_REUSED. 0 means none.
+    /// up to 5 minutes after the schedule was published or cancelled. 0 means none.
     #[prost(fixed64, tag = "3")]
     pub request_id: u64,
 }

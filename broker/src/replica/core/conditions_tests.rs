@@ -8,7 +8,7 @@ use raft::eraftpb::MessageType;
 use super::test_group::{Group, batch_proposal};
 use super::{Conditions, CoreResponse, Expectations, Proposal, ProposalBody};
 use crate::error::{BrokerError, ConditionError};
-use crate::replica::{CONDITIONS_LEVEL, stamp_idempotency_key};
+use crate::replica::{CONDITIONS_LEVEL, stamp_fingerprint, stamp_idempotency_key};
 
 /// A batch of producer 7, unless it has a key.
 #[derive(Clone, Copy, Default)]
@@ -172,4 +172,17 @@ fn fences_and_keys_outlive_their_entries_in_checkpoints_and_snapshots() {
     let fenced = |epoch| Batch { fence_epoch: Some(epoch), ..Batch::at(31) }.body();
     let bodies = vec![Batch::keyed("k").body(), fenced(old), fenced(new)];
     assert_eq!(outcomes(&mut group, leader, bodies), ["again 0", "WRITER_FENCED", "at 31"]);
+}
+
+#[test]
+fn restarted_follower_knows_the_fingerprint_of_a_key() {
+    let (mut group, mut body) = (Group::new(), Batch::default().body());
+    let ProposalBody::Conditional { batch, header, .. } = &mut body else { unreachable!() };
+    let [same, other] = [7, 8].map(|it| stamp_fingerprint(batch, "k", it).unwrap());
+    (*batch, *header) = same.clone();
+    assert_eq!(outcomes(&mut group, 1, vec![body]), ["at 0"]);
+    group.crash(2);
+    let known = &group.core(2).derived.keyed_batches;
+    assert!(known.check(&same.1).unwrap().is_some());
+    assert_eq!(known.check(&other.1), Err(ConditionError::ContentsDiffer));
 }

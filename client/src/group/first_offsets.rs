@@ -4,14 +4,17 @@
 //! each assignment would skip whatever was published while the partition had no reader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use highwater_proto::v1;
 
 use crate::consumer::ConsumerBuilder;
-use crate::error::ConsumeError;
+use crate::error::{ConsumeError, reason};
 use crate::metadata::TopicView;
 use crate::stored::CommittedOffset;
+use crate::types::Start;
 
 /// Where the partitions of one topic start if they have no committed offset.
 #[derive(Debug)]
@@ -21,19 +24,26 @@ pub(super) struct FirstOffsets {
 }
 
 impl FirstOffsets {
-    /// Resolves the consumer's start position in the partitions that `committed` lacks. The others
-    /// need no leader for this.
+    /// Waits for the consumer's topic, and resolves its start position in the partitions that
+    /// `committed` lacks. The others need no leader for this.
     pub(super) async fn resolve(
         consumer: &ConsumerBuilder,
-        topic: &TopicView,
         committed: &[CommittedOffset],
-    ) -> Result<Self, ConsumeError> {
+    ) -> Result<(Arc<TopicView>, Self), ConsumeError> {
+        let (topic, is_new) = match consumer.clone().topic_wait(Duration::ZERO).find_topic().await {
+            Err(error) if error.reason() == reason::UNKNOWN_TOPIC => {
+                (consumer.find_topic().await?, true)
+            }
+            found => (found?, false),
+        };
+        // All events of a topic that the consumer had to wait for are later than its start.
+        let starts_at_zero = is_new && consumer.settings.start == Start::Latest;
         let of_topic = committed.iter().filter(|stored| stored.topic_id == topic.id);
         let mut offsets: BTreeMap<u32, i64> =
             of_topic.map(|stored| (stored.partition, stored.offset)).collect();
         let missing: BTreeSet<u32> =
             (0..topic.partitions()).filter(|number| !offsets.contains_key(number)).collect();
-        if !missing.is_empty() {
+        if !missing.is_empty() && !starts_at_zero {
             let mut probe = consumer.clone().partitions(missing.clone()).credit_bytes(1);
             probe.settings.group = None;
             probe.settings.starts.clear();
@@ -44,7 +54,8 @@ impl FirstOffsets {
                 while events.next().await.transpose()?.is_some() {}
             }
         }
-        Ok(Self { topic_id: topic.id.clone(), offsets })
+        let topic_id = topic.id.clone();
+        Ok((topic, Self { topic_id, offsets }))
     }
 
     /// Returns a partition's first offset. One that was created since has only new events.

@@ -140,10 +140,12 @@ impl GroupConsumerBuilder {
             let (mut consumer, committed) = (self.consumer.clone(), &committed);
             consumer.settings.topic.clone_from(topic);
             subscribing.push(async move {
-                let view = consumer.find_topic().await?;
-                let first_offsets = match committed {
-                    Some(stored) => Some(FirstOffsets::resolve(&consumer, &view, stored).await?),
-                    None => None,
+                let (view, first_offsets) = match committed {
+                    Some(stored) => {
+                        let (view, offsets) = FirstOffsets::resolve(&consumer, stored).await?;
+                        (view, Some(offsets))
+                    }
+                    None => (consumer.find_topic().await?, None),
                 };
                 Ok((consumer.subscribe_without_partitions(&view), first_offsets))
             });

@@ -66,6 +66,28 @@ enum Bug {
     RetryLeavesLetter,
 }
 
+/// A workload in which a rare bug shows early, so that its test needs few seeds. No record is
+/// deleted, and locks are long.
+#[derive(Clone, Copy)]
+struct Focus {
+    /// The number of workers that have a stream.
+    streams: usize,
+    slow_jobs_in_20: i32,
+}
+
+impl Bug {
+    fn focus(self) -> Option<Focus> {
+        let (streams, slow_jobs_in_20) = match self {
+            Self::NoGracePeriod => (CLIENTS, 10),
+            Self::LocksNotRestored => (0, 10),
+            Self::ReservationNotStored => (0, 0),
+            Self::ClosedLettersNotRestored | Self::RetryLeavesLetter => (CLIENTS, 0),
+            _ => return None,
+        };
+        Some(Focus { streams, slow_jobs_in_20 })
+    }
+}
+
 #[derive(Clone, Debug)]
 enum Request {
     Pull { count: usize },
@@ -127,6 +149,10 @@ impl Context {
 
     fn follow_commits(&mut self, cluster: &mut Cluster<'_>) {
         self.dead_letters.extend(self.oracle.follow_commits(cluster, self.source, self.letters));
+    }
+
+    fn focus(&self) -> Option<Focus> {
+        self.bug?.focus()
     }
 
     fn is_compacted(&self, offset: u64) -> bool {
@@ -245,18 +271,21 @@ impl Feature for Simulation {
         random: &mut SmallRng,
         add_partition: &mut dyn FnMut(PartitionSettings) -> u64,
     ) {
+        let focus = self.context.focus();
         // Small segments cause frequent checkpoints, and retention causes snapshots.
         let settings = PartitionSettings { segment_bytes: 4 << 10, ..PartitionSettings::default() };
         let retention_bytes = [None, Some(16 << 10)][random.random_range(0..2)];
+        let retention_bytes = if focus.is_some() { None } else { retention_bytes };
         self.context.source = add_partition(PartitionSettings { retention_bytes, ..settings });
         self.context.letters = add_partition(settings);
-        self.context.compaction = random.random::<bool>().then(Compaction::default);
+        self.context.compaction =
+            (random.random::<bool>() && focus.is_none()).then(Compaction::default);
         self.context.definitions.feature_level = STORED_LOCKS_LEVEL;
         for (id, order) in [(KEYED, QueueOrder::Key), (UNORDERED, QueueOrder::None)] {
             let name = id.to_string();
             let retentions =
                 [QueueRetention::Topic, QueueRetention::Hold, QueueRetention::Acknowledged];
-            let settings = QueueSettings {
+            let mut settings = QueueSettings {
                 order,
                 // The longer lock outlasts an election and the grace period.
                 lock: Duration::from_secs([2, 5][random.random_range(0..2)]),
@@ -267,6 +296,9 @@ impl Feature for Simulation {
                 retention: retentions[random.random_range(0..retentions.len())],
                 ..QueueSettings::defaults(&name)
             };
+            if focus.is_some() {
+                (settings.lock, settings.retention) = (settings.lock_max, QueueRetention::Topic);
+            }
             self.context
                 .definitions
                 .by_id
@@ -275,6 +307,7 @@ impl Feature for Simulation {
         }
         let queue = |index: usize| [KEYED, UNORDERED][index % 2];
         let streams = 2 * random.random_range(0..=CLIENTS / 2);
+        let streams = focus.map_or(streams, |it| it.streams);
         let client = |index| Client::new(index, queue(index), index < streams, &mut self.context);
         self.clients = (0..CLIENTS).map(client).collect();
     }
@@ -294,7 +327,7 @@ impl Feature for Simulation {
         context
             .oracle
             .check_locks(self.clients.iter().flat_map(|it| it.valid_locks(cluster.now())));
-        if cluster.fault_chance(1) {
+        if cluster.fault_chance(1) && context.focus().is_none() {
             cluster.trim(context.source);
         }
         if cluster.phase() != Phase::Draining && cluster.random().random_ratio(1, 20) {

@@ -40,7 +40,11 @@ impl Operator {
             50..60 if !context.is_compacted(recent) => {
                 let retry = |queue: &mut Queue| queue.retry(&Selection::Offsets(vec![recent]));
                 let count = match context.bug {
-                    Some(Bug::RetryLeavesLetter) => retry(queue).ok(),
+                    Some(Bug::RetryLeavesLetter) => {
+                        let jobs =
+                            self.read_letters(context, queue).waiting().values().copied().collect();
+                        queue.retry(&Selection::Offsets(jobs)).ok()
+                    }
                     _ => self.supersede(context, queue, recent..recent + 1, retry),
                 };
                 ("messages retried", count == Some(1))

@@ -36,6 +36,7 @@ pub(super) struct Client {
     /// For how long it relies on a lock after requesting it, and at most with all extensions.
     reliance: Duration,
     reliance_max: Duration,
+    slow_jobs_in_20: i32,
     jobs: Vec<Job>,
     /// The offset and delivery ID of every message, because the network duplicates responses.
     seen: BTreeSet<(u64, u64)>,
@@ -58,7 +59,18 @@ impl Client {
             }
             false => (Worker::request("worker"), lock, lock_max),
         };
-        Self { index, queue, worker, reliance, reliance_max, jobs, seen, pull_at, stalled_until }
+        Self {
+            index,
+            queue,
+            worker,
+            reliance,
+            reliance_max,
+            slow_jobs_in_20: context.focus().map_or(2, |it| it.slow_jobs_in_20),
+            jobs,
+            seen,
+            pull_at,
+            stalled_until,
+        }
     }
 
     pub(super) fn valid_locks(&self, now: Duration) -> impl Iterator<Item = HeldLock> + '_ {
@@ -85,10 +97,11 @@ impl Client {
                     if !self.seen.insert((receipt.offset, receipt.delivery_id)) {
                         continue;
                     }
-                    let work_ms = match cluster.random().random_range(0..20) {
+                    let draw: i32 = cluster.random().random_range(0..20);
+                    let work_ms = match draw < self.slow_jobs_in_20 {
                         _ if cluster.phase() != Phase::Faulty => 0..10,
-                        0 | 1 => 1_000..7_000,
-                        _ => 0..400,
+                        true => 1_000..7_000,
+                        false => 0..400,
                     };
                     let (done_at, send_at) = (cluster.after(work_ms), cluster.after(200..400));
                     let requested_at = sent_at;

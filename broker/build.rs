@@ -29,7 +29,10 @@ fn checked_out_commit() -> Option<String> {
 
 fn rev_parse(arguments: &[&str]) -> Option<String> {
     // Only the workspace's own repository counts, not one into which the sources were copied.
+    let package = env::current_dir().ok()?;
+    let workspace = package.ancestors().find(|folder| folder.join("Cargo.lock").exists())?;
     let mut git = Command::new("git");
-    let output = git.args(["--git-dir=../.git", "rev-parse"]).args(arguments).output().ok()?;
+    git.arg("--git-dir").arg(workspace.join(".git"));
+    let output = git.arg("rev-parse").args(arguments).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

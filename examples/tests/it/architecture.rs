@@ -23,7 +23,13 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("proto/generate", &[]),
     ("storage", &[]),
     ("transport", &[]),
-    ("broker", &["proto", "schemas", "storage", "transport"]),
+    ("broker", &["broker-server", "broker-core", "proto", "schemas", "storage"]),
+    (
+        "broker/server",
+        &["broker-features", "broker-core", "proto", "schemas", "storage", "transport"],
+    ),
+    ("broker/features", &["broker-core", "proto", "schemas", "storage"]),
+    ("broker/core", &["proto", "storage", "transport"]),
     ("broker/schemas", &[]),
     // Stand-ins for third-party crates.
     ("broker/raft/messages", &[]),
@@ -44,6 +50,8 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
 /// Third-party crates that each workspace crate must not depend on.
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("storage", &["tonic", "prost", "raft", "tokio", "protobuf", "axum"]),
+    ("broker/core", &["tonic", "axum"]),
+    ("broker/features", &["tonic", "raft", "axum"]),
     ("broker/schemas", &["tonic", "raft", "tokio", "axum"]),
     ("proto", &["raft", "tokio", "protobuf", "axum"]),
     ("client", &["raft", "protobuf", "axum"]),
@@ -57,6 +65,16 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
 pub(crate) struct File {
     pub(crate) path: String,
     pub(crate) text: String,
+}
+
+/// The crates of the broker. Their top-level modules have distinct names.
+pub(crate) const BROKER_CRATES: [&str; 4] =
+    ["broker", "broker/server", "broker/features", "broker/core"];
+
+/// Returns the path of a source file of the broker, relative to its crate's `src`.
+pub(crate) fn broker_path(file: &File) -> Option<&str> {
+    let (folder, path) = file.path.split_once("/src/")?;
+    BROKER_CRATES.contains(&folder).then_some(path)
 }
 
 pub(crate) fn root() -> PathBuf {
@@ -190,10 +208,10 @@ fn too_long(file: &File) -> Option<String> {
     })
 }
 
-/// Checks the broker's layering (`protocols -> service -> groups -> cluster -> replica ->
-/// storage`), and which modules may use tonic, axum and the raft crate.
+/// Checks the rules within a layer, and which modules may use tonic, axum and the raft crate.
+/// `broker_directories.rs` checks the order of layers.
 fn broker_layers(file: &File) -> Vec<String> {
-    let Some(path) = file.path.strip_prefix("broker/src/") else { return Vec::new() };
+    let Some(path) = broker_path(file) else { return Vec::new() };
     let replica = path.starts_with("replica/");
     let metadata_group = path.starts_with("cluster/metadata");
     let mut problems = Vec::new();
@@ -224,8 +242,8 @@ fn broker_layers(file: &File) -> Vec<String> {
         let copies =
             [".view()", ".member_view()", ".watch_view()"].map(|call| code(line).contains(call));
         // A replica has a view of its own, and cannot reach the node's.
-        let may_copy =
-            ["main.rs", "cluster/copied_view.rs"].contains(&path) || path.starts_with("replica/");
+        let may_copy = ["main.rs", "node_tests.rs", "cluster/copied_view.rs"].contains(&path)
+            || path.starts_with("replica/");
         forbid(
             copies.contains(&true) && !may_copy,
             "this copies all topics and leaders; use the shared view",
@@ -237,22 +255,6 @@ fn broker_layers(file: &File) -> Vec<String> {
             raft && !replica && !metadata_group,
             "only replica/ and the metadata group may use raft",
         );
-        let below = replica || path.starts_with("cluster/");
-        forbid(
-            (below || path.starts_with("access/")) && within("service"),
-            "lower layers must not use service/",
-        );
-        forbid(below && (within("rpc") || within("http")), "cluster and replica must not use rpc");
-        forbid(replica && within("cluster"), "replica must not use cluster");
-        let above = ["rpc", "kafka", "web", "service", "groups", "cluster", "replica"];
-        let is_budget = path.starts_with("budget/");
-        forbid(
-            is_budget && above.into_iter().any(within),
-            "budget must not use the layers above it",
-        );
-        let groups = path.starts_with("groups/");
-        forbid(below && within("groups"), "cluster and replica must not use groups");
-        forbid(groups && (within("rpc") || within("http")), "groups must not use rpc");
         let is_timeless = !(names("tokio") || within("env") || has_word(code(line), "Node"));
         forbid(
             path.starts_with("queues/machine") && !is_timeless,
@@ -408,32 +410,28 @@ mod each_rule_detects_a_violation {
     #[test]
     fn layer_that_imports_a_higher_one() {
         let broken = [
-            ("broker/src/cluster/node.rs", "use tonic::Status;"),
-            ("broker/src/replica/core.rs", "use crate::cluster::NodeId;"),
-            ("broker/src/cluster/node.rs", "use crate::rpc::status;"),
-            ("broker/src/cluster/node.rs", "use crate::groups::Groups;"),
-            ("broker/src/groups/shard.rs", "use crate::rpc::status;"),
-            ("broker/src/groups/engine/mod.rs", "use tokio::sync::mpsc;"),
-            ("broker/src/groups/engine/mod.rs", "use crate::env::Clock;"),
-            ("broker/src/rpc/mod.rs", "use raft::RawNode;"),
-            ("broker/src/rpc/mod.rs", "let router = axum::Router::new();"),
-            ("broker/src/rpc/subscribe.rs", "use crate::replica::PartitionHandle;"),
-            ("broker/src/rpc/topics.rs", "use crate::cluster::Node;"),
-            ("broker/src/service/fetch.rs", "use crate::kafka::errors;"),
-            ("broker/src/service/fetch.rs", "use tonic::Status;"),
-            ("broker/src/web/api.rs", "use crate::cluster::Node;"),
-            ("broker/src/kafka/fetch.rs", "let view = self.service.node.view();"),
-            ("broker/src/web/console/page.rs", "let name = PreEscaped(topic);"),
+            ("broker/core/src/cluster/node.rs", "use tonic::Status;"),
+            ("broker/features/src/groups/engine/mod.rs", "use tokio::sync::mpsc;"),
+            ("broker/features/src/groups/engine/mod.rs", "use crate::env::Clock;"),
+            ("broker/server/src/rpc/mod.rs", "use raft::RawNode;"),
+            ("broker/server/src/rpc/mod.rs", "let router = axum::Router::new();"),
+            ("broker/server/src/rpc/subscribe.rs", "use crate::replica::PartitionHandle;"),
+            ("broker/server/src/rpc/topics.rs", "use crate::cluster::Node;"),
+            ("broker/server/src/service/fetch.rs", "use crate::kafka::errors;"),
+            ("broker/server/src/service/fetch.rs", "use tonic::Status;"),
+            ("broker/server/src/web/api.rs", "use crate::cluster::Node;"),
+            ("broker/server/src/kafka/fetch.rs", "let view = self.service.node.view();"),
+            ("broker/server/src/web/console/page.rs", "let name = PreEscaped(topic);"),
         ];
         for (path, text) in broken {
             assert_eq!(broker_layers(&file(path, text)).len(), 1, "{path}: {text}");
         }
         let fine = [
-            ("broker/src/replica/core.rs", "use raft::RawNode;"),
-            ("broker/src/cluster/metadata.rs", "use raft::prelude::Entry;"),
-            ("broker/src/rpc/peers/dial.rs", "use crate::cluster::NodeId;"),
-            ("broker/src/cluster/node.rs", "use highwater_proto::internal::raft::Message;"),
-            ("broker/src/cluster/node.rs", "// tonic::Status would be wrong here"),
+            ("broker/core/src/replica/core.rs", "use raft::RawNode;"),
+            ("broker/core/src/cluster/metadata.rs", "use raft::prelude::Entry;"),
+            ("broker/server/src/rpc/peers/dial.rs", "use crate::cluster::NodeId;"),
+            ("broker/core/src/cluster/node.rs", "use highwater_proto::internal::raft::Message;"),
+            ("broker/core/src/cluster/node.rs", "// tonic::Status would be wrong here"),
         ];
         for (path, text) in fine {
             assert!(broker_layers(&file(path, text)).is_empty(), "{path}: {text}");

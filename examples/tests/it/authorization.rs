@@ -153,7 +153,7 @@ fn checking(functions: &[Function]) -> BTreeSet<&str> {
 /// Returns whether the file implements a client protocol. `rpc/peers/` is excluded: it serves other
 /// nodes, which the internal listener authenticates.
 fn is_protocol(path: &str) -> bool {
-    let within = |directory: &str| path.starts_with(&format!("broker/src/{directory}/"));
+    let within = |directory: &str| path.starts_with(&format!("broker/server/src/{directory}/"));
     (within("rpc") || within("kafka") || within("web")) && !within("rpc/peers")
 }
 
@@ -167,7 +167,7 @@ fn exposed_fields(file: &File) -> impl Iterator<Item = &str> {
 
 fn violations(sources: &[File], unchecked: &[&str]) -> Vec<String> {
     let sources = || sources.iter().filter(|file| !is_test_file(&file.path));
-    let service = || sources().filter(|file| file.path.starts_with("broker/src/service/"));
+    let service = || sources().filter(|file| file.path.starts_with("broker/server/src/service/"));
     let handlers: Vec<&str> = sources()
         .filter(|file| is_protocol(&file.path))
         .flat_map(|file| before_tests(&file.text).map(|(_, line)| code(line)))
@@ -210,8 +210,10 @@ fn handlers_reach_data_only_with_a_checked_principal() {
 fn each_authorization_bypass_is_reported() {
     let problems = |service: &str, handler: &str| {
         let file = |path: &str, text: &str| File { path: path.into(), text: text.into() };
-        let sources =
-            [file("broker/src/service/a.rs", service), file("broker/src/kafka/a.rs", handler)];
+        let sources = [
+            file("broker/server/src/service/a.rs", service),
+            file("broker/server/src/kafka/a.rs", handler),
+        ];
         violations(&sources, &[]).len()
     };
     let method = |name: &str, parameter: &str, body: &str| {

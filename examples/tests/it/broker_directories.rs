@@ -1,11 +1,13 @@
-//! Checks that every directory of `broker/src` is assigned to a layer, and imports only from the
+//! Checks that every directory of the broker is assigned to a layer, and imports only from the
 //! directories allowed for it.
 
 use std::collections::BTreeSet;
 
-use crate::architecture::{File, assert_no_problems, before_tests, code, files, is_test_file};
+use crate::architecture::{
+    File, assert_no_problems, before_tests, broker_path, code, files, is_test_file,
+};
 
-/// Each directory of `broker/src`, and the other directories that it may import from. A file such
+/// Each directory of the broker, and the other directories that it may import from. A file such
 /// as `config.rs` belongs to the directory of the same name.
 const DIRECTORIES: &[(&str, &str)] = &[
     // Programs, which see only the library's public interface.
@@ -26,7 +28,7 @@ const DIRECTORIES: &[(&str, &str)] = &[
     ("groups", "coordinator cluster replica error metrics"),
     ("relay", "cluster replica error metrics"),
     ("coordinator", "cluster replica error"),
-    ("cluster", "replica access config error metrics time"),
+    ("cluster", "replica access error metrics time"),
     ("replica", "budget error metrics time"),
     // Shared by several layers.
     ("access", "error"),
@@ -45,7 +47,7 @@ fn allowed_imports(directory: &str) -> Option<Vec<&'static str>> {
 }
 
 fn violations(file: &File) -> Vec<String> {
-    let Some(path) = file.path.strip_prefix("broker/src/") else { return Vec::new() };
+    let Some(path) = broker_path(file) else { return Vec::new() };
     let directory = path.split(['/', '.']).next().unwrap_or_default();
     let allowed = match allowed_imports(directory) {
         Some(allowed) => allowed,
@@ -75,17 +77,15 @@ fn violations(file: &File) -> Vec<String> {
 fn every_directory_is_listed_and_has_only_allowed_imports() {
     let files = files(&[".rs"]);
     assert_no_problems(files.iter().flat_map(violations).collect());
-    let existing: BTreeSet<&str> = files
-        .iter()
-        .filter_map(|file| Some(file.path.strip_prefix("broker/src/")?.split_once('/')?.0))
-        .collect();
+    let existing: BTreeSet<&str> =
+        files.iter().filter_map(|file| Some(broker_path(file)?.split_once('/')?.0)).collect();
     assert_eq!(existing, DIRECTORIES.iter().map(|(name, _)| *name).collect());
 }
 
 #[test]
 fn unknown_directories_and_upward_imports_are_reported() {
     let count = |path: &str, text: &str| {
-        violations(&File { path: format!("broker/src/{path}"), text: text.to_owned() }).len()
+        violations(&File { path: format!("broker/server/src/{path}"), text: text.to_owned() }).len()
     };
     assert_eq!(count("unlisted/mod.rs", ""), 1);
     assert_eq!(count("net/tls.rs", "use crate::service::Service;"), 1);

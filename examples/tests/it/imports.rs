@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::architecture::{File, assert_no_problems, files};
 
 /// The crates to check.
-const CRATES: [&str; 4] = ["broker", "client", "storage", "bench"];
+const CRATES: [&str; 6] =
+    ["broker/core", "broker/features", "broker/server", "client", "storage", "bench"];
 
 /// The largest cycle allowed: a few small modules may form one unit.
 const CYCLE_MAX: usize = 3;
@@ -162,7 +163,11 @@ fn sources<'a>(files: &'a [File], name: &str) -> Vec<(&'a str, &'a str)> {
 #[test]
 fn modules_import_in_one_direction() {
     let files = files(&[".rs"]);
-    assert_no_problems(CRATES.iter().flat_map(|name| cycles(&sources(&files, name))).collect());
+    for name in CRATES {
+        let sources = sources(&files, name);
+        assert!(!sources.is_empty(), "{name} has no source files");
+        assert_no_problems(cycles(&sources));
+    }
 }
 
 #[test]

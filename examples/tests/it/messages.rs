@@ -9,7 +9,7 @@ const SEARCHES: [&str; 7] =
     ["contains", "starts_with", "ends_with", "find", "split_once", "strip_prefix", "strip_suffix"];
 
 /// Files whose `message` variables hold SCRAM protocol data, not human-readable text.
-const EXEMPT: [&str; 1] = ["broker/src/access/secrets.rs"];
+const EXEMPT: [&str; 1] = ["broker/core/src/access/secrets.rs"];
 
 fn searches_a_message(line: &str) -> bool {
     MESSAGES.iter().any(|name| {

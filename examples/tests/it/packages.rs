@@ -3,10 +3,13 @@
 use std::path::{Path, PathBuf};
 
 /// The crates that other projects may depend on.
-const PACKAGES: [&str; 8] = [
+const PACKAGES: [&str; 11] = [
     "proto",
     "storage",
     "broker",
+    "broker/core",
+    "broker/features",
+    "broker/server",
     "broker/schemas",
     "client",
     "client/derive",

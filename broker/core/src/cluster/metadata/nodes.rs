@@ -1,0 +1,342 @@
+//! The metadata commands that add, update and remove nodes.
+//!
+//! Node ids are never reused. This module also derives the metadata group's target configuration.
+//! The destinations of a draining node's replicas are chosen before a command is proposed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_proto::internal::{
+    FoundingMember, JoinNode, MetadataOutcome, NodeImage, NodeStarted, RaiseFeatureLevel,
+    ReplaceMetadataReplica, SetReplicationRates,
+};
+
+use super::{Metadata, VOTERS_MAX, rejected};
+use crate::cluster::log_history::LOG_HISTORY_LEVEL;
+use crate::cluster::{NodeId, ReplicaId, ReplicationRates};
+
+/// The feature level from which the addresses of removed nodes are kept.
+const REMOVED_ADDRESSES_LEVEL: u32 = 4;
+
+/// Maximum number of nodes in a cluster.
+const NODES_MAX: usize = 1_000;
+
+/// The metadata group's target configuration: replica ids with their nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MetadataTarget {
+    pub(crate) voters: BTreeMap<ReplicaId, NodeId>,
+    pub(crate) learners: BTreeMap<ReplicaId, NodeId>,
+}
+
+impl Metadata {
+    /// Returns the metadata group's target configuration. The five oldest replicas on nodes that
+    /// are not draining vote, and the rest are learners. A draining node stays a learner while it
+    /// holds partition replicas.
+    pub(crate) fn metadata_target(&self) -> MetadataTarget {
+        let mut target = MetadataTarget::default();
+        let mut nodes: Vec<&NodeImage> =
+            self.nodes.values().filter(|node| node.metadata_replica_id != 0).collect();
+        nodes.sort_by_key(|node| node.metadata_replica_id);
+        for node in nodes {
+            if !node.is_draining && target.voters.len() < VOTERS_MAX {
+                target.voters.insert(node.metadata_replica_id, node.id);
+            } else if !node.is_draining || self.has_replicas_on(node.id) {
+                target.learners.insert(node.metadata_replica_id, node.id);
+            }
+        }
+        target
+    }
+
+    /// Whether any partition has a current or planned replica on a node.
+    pub(crate) fn has_replicas_on(&self, node: NodeId) -> bool {
+        self.topics.partitions().any(|partition| partition.assigned_to(node).is_some())
+    }
+
+    /// Returns the nodes that are not draining.
+    pub(crate) fn active_nodes(&self) -> impl Iterator<Item = &NodeImage> {
+        self.nodes.values().filter(|node| !node.is_draining)
+    }
+
+    /// Raises the feature level. It never decreases, because commands that needed it stay in the
+    /// log.
+    pub(super) fn raise_feature_level(&mut self, raise: &RaiseFeatureLevel) -> MetadataOutcome {
+        if !self.nodes.keys().eq(&raise.node_ids) {
+            return rejected(
+                "STALE_NODES",
+                "the cluster's nodes have changed; check their levels first",
+            );
+        }
+        if self.feature_level < LOG_HISTORY_LEVEL && raise.to >= LOG_HISTORY_LEVEL {
+            Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
+            self.epoch_floors.assume_unknown_deletions();
+        }
+        self.feature_level = self.feature_level.max(raise.to);
+        MetadataOutcome::default()
+    }
+
+    /// Rejects a node that does not support the cluster's feature level.
+    fn check_level(&self, id: NodeId, version: &str, level: u32) -> Result<(), MetadataOutcome> {
+        // The earliest versions report no level.
+        let level = level.max(1);
+        match level < self.feature_level {
+            true => Err(rejected(
+                "OLD_VERSION",
+                &too_old_message(id, version, level, self.feature_level),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn node_started(&mut self, started: &NodeStarted) -> MetadataOutcome {
+        if self.removed_nodes.contains(&started.node_id) {
+            return was_removed(started.node_id);
+        }
+        let level = self.check_level(started.node_id, &started.version, started.feature_level);
+        let Some(node) = self.nodes.get_mut(&started.node_id) else {
+            return no_such_node(started.node_id);
+        };
+        if node.incarnation != started.incarnation {
+            let message = format!("node {} is registered with another data directory", node.id);
+            return rejected("FOREIGN_NODE", &message);
+        }
+        if started.boot_counter < node.boot_counter {
+            let message = format!(
+                "the data directory of node {} is an old copy: its boot counter is {}, but {} was already seen",
+                node.id, started.boot_counter, node.boot_counter
+            );
+            return rejected(STALE_DIRECTORY_REASON, &message);
+        }
+        if let Err(rejection) = level {
+            return rejection;
+        }
+        // The node returned with its data, so it no longer needs to be replaced.
+        node.awaits_directory = false;
+        node.boot_counter = started.boot_counter;
+        node.internal_address.clone_from(&started.internal_address);
+        node.listeners.clone_from(&started.listeners);
+        node.version.clone_from(&started.version);
+        node.rack.clone_from(&started.rack);
+        MetadataOutcome::default()
+    }
+
+    /// Adds a node with an empty data directory, under a new id or under that of a node that an
+    /// operator has allowed to rejoin after losing its directory.
+    pub(super) fn join_node(&mut self, join: &JoinNode) -> MetadataOutcome {
+        let Some(member) = &join.node else {
+            return rejected("INVALID_ARGUMENT", "the join request does not identify a node");
+        };
+        if member.incarnation.is_empty() || member.internal_address.is_empty() {
+            let message = "the join request must specify a data directory and an address";
+            return rejected("INVALID_ARGUMENT", message);
+        }
+        if self.nodes.values().any(|node| node.incarnation == member.incarnation) {
+            // A retry.
+            return MetadataOutcome::default();
+        }
+        let id = match member.node_id {
+            0 => self.next_node_id(),
+            requested => requested,
+        };
+        if self.removed_nodes.contains(&id) {
+            return was_removed(id);
+        }
+        if let Err(rejection) = self.check_level(id, &member.version, member.feature_level) {
+            return rejection;
+        }
+        let is_lost = match self.nodes.get(&id) {
+            None if self.nodes.len() >= NODES_MAX => {
+                let message =
+                    format!("the cluster has {NODES_MAX} nodes, and more are not supported");
+                return rejected("INVALID_ARGUMENT", &message);
+            }
+            None => false,
+            Some(known) if known.awaits_directory => true,
+            Some(_) => {
+                let message = format!(
+                    "node {id} of the cluster has another data directory. If that is permanently lost, \
+                     'broker-cli cluster add-node {id}' allows this directory to replace it; a new node needs an unused id"
+                );
+                return rejected("FOREIGN_NODE", &message);
+            }
+        };
+        let node = self.new_node(id, member);
+        self.nodes.insert(id, node);
+        if is_lost {
+            self.replace_replicas_of(id);
+        } else {
+            self.forget_reached_replica_counts();
+        }
+        MetadataOutcome::default()
+    }
+
+    pub(super) fn next_node_id(&self) -> NodeId {
+        let known = self.nodes.keys().chain(&self.removed_nodes);
+        known.copied().max().unwrap_or(0).saturating_add(1).max(self.node_id_floor)
+    }
+
+    /// Builds a node record with a newly allocated metadata replica id.
+    pub(super) fn new_node(&mut self, id: NodeId, member: &FoundingMember) -> NodeImage {
+        let metadata_replica_id = self.next_replica_id;
+        self.next_replica_id += 1;
+        NodeImage {
+            id,
+            incarnation: member.incarnation.clone(),
+            boot_counter: 0,
+            internal_address: member.internal_address.clone(),
+            listeners: member.listeners.clone(),
+            version: member.version.clone(),
+            metadata_replica_id,
+            rack: member.rack.clone(),
+            is_draining: false,
+            awaits_directory: false,
+        }
+    }
+
+    /// Assigns a new id to a node's unrepairable metadata replica. Its other replicas are
+    /// unaffected.
+    pub(super) fn replace_metadata_replica(
+        &mut self,
+        lost: &ReplaceMetadataReplica,
+    ) -> MetadataOutcome {
+        if self.removed_nodes.contains(&lost.node_id) {
+            return was_removed(lost.node_id);
+        }
+        let new = self.next_replica_id;
+        let Some(node) = self.nodes.get_mut(&lost.node_id) else {
+            return no_such_node(lost.node_id);
+        };
+        if node.incarnation != lost.incarnation {
+            let message = format!("node {} is registered with another data directory", node.id);
+            return rejected("FOREIGN_NODE", &message);
+        }
+        // If the ids differ, the replica was already replaced and this is a retry.
+        if node.metadata_replica_id == lost.replica_id {
+            node.metadata_replica_id = new;
+            self.next_replica_id += 1;
+        }
+        MetadataOutcome::default()
+    }
+
+    /// Replaces every partition replica of a node that lost its data directory.
+    fn replace_replicas_of(&mut self, node: NodeId) {
+        let partitions = self.topics.partitions();
+        let affected: Vec<_> = partitions
+            .filter_map(|partition| {
+                let nodes: Vec<NodeId> = partition.target_nodes().collect();
+                nodes.contains(&node).then_some((partition.group, nodes, partition.reassignments))
+            })
+            .collect();
+        for (group_id, node_ids, reassignments) in affected {
+            let replace_node_ids = vec![node];
+            self.reassign(&highwater_proto::internal::ReassignPartition {
+                group_id,
+                node_ids,
+                replace_node_ids,
+                reassignments,
+                desired_replicas: 0,
+            });
+        }
+    }
+
+    pub(super) fn admit_node(&mut self, id: NodeId) -> MetadataOutcome {
+        if self.removed_nodes.contains(&id) {
+            return was_removed(id);
+        }
+        let Some(node) = self.nodes.get_mut(&id) else {
+            let message = format!(
+                "node {id} was never in the cluster. A new node joins automatically: start it with an empty data directory and \
+                 the cluster's --seeds"
+            );
+            return rejected("INVALID_ARGUMENT", &message);
+        };
+        if std::mem::take(&mut node.is_draining) {
+            return MetadataOutcome::default();
+        }
+        node.awaits_directory = true;
+        MetadataOutcome::default()
+    }
+
+    pub(super) fn drain_node(&mut self, id: NodeId) -> MetadataOutcome {
+        if self.removed_nodes.contains(&id) {
+            // A retry.
+            return MetadataOutcome::default();
+        }
+        if self.active_nodes().all(|node| node.id == id) {
+            return rejected("INVALID_ARGUMENT", "the last node cannot leave");
+        }
+        match self.nodes.get_mut(&id) {
+            Some(node) => {
+                node.is_draining = true;
+                node.awaits_directory = false;
+                MetadataOutcome::default()
+            }
+            None => no_such_node(id),
+        }
+    }
+
+    pub(super) fn set_replication_rates(
+        &mut self,
+        change: &SetReplicationRates,
+    ) -> MetadataOutcome {
+        let id = change.node_id;
+        if id != ReplicationRates::DEFAULTS && !self.nodes.contains_key(&id) {
+            return no_such_node(id);
+        }
+        self.replication_rates.apply(change);
+        MetadataOutcome::default()
+    }
+
+    pub(super) fn retire_node(&mut self, id: NodeId) -> MetadataOutcome {
+        if self.removed_nodes.contains(&id) {
+            return MetadataOutcome::default();
+        }
+        if self.has_replicas_on(id) {
+            return rejected("INVALID_ARGUMENT", &format!("node {id} still holds replicas"));
+        }
+        match self.nodes.get(&id) {
+            Some(node) if node.is_draining => {
+                let removed = self.nodes.remove(&id);
+                self.removed_nodes.insert(id);
+                self.replication_rates.remove_node(id);
+                // Nodes at a lower level would drop the address, and their snapshots would differ.
+                if self.feature_level >= REMOVED_ADDRESSES_LEVEL {
+                    self.removed_addresses.extend(removed.map(|node| (id, node.internal_address)));
+                }
+                MetadataOutcome::default()
+            }
+            Some(_) => rejected("INVALID_ARGUMENT", &format!("node {id} is not draining")),
+            None => no_such_node(id),
+        }
+    }
+}
+
+/// Formats the error for a node whose version is too old for its cluster.
+pub(crate) fn too_old_message(id: NodeId, version: &str, level: u32, cluster: u32) -> String {
+    format!(
+        "node {id} runs version {version}, which supports feature level {level}, but the cluster is at {cluster}, which cannot be \
+         lowered; upgrade the node to the version that the other nodes run"
+    )
+}
+
+/// Reason code for a start from a stale copy of a data directory, whose boot counter is behind.
+pub(crate) const STALE_DIRECTORY_REASON: &str = "OLD_COPY";
+
+/// Formats the error for a node that was removed from the cluster.
+pub fn removed_message(id: NodeId) -> String {
+    format!(
+        "node {id} was removed from the cluster, and its id is never used again; to join as a new node, start with an empty data \
+         directory and without that id (on Kubernetes, delete the pod's PersistentVolumeClaim, then the pod)"
+    )
+}
+
+/// Builds the rejection for a node that was removed from the cluster.
+pub fn was_removed(id: NodeId) -> MetadataOutcome {
+    rejected("NODE_REMOVED", &removed_message(id))
+}
+
+fn no_such_node(id: NodeId) -> MetadataOutcome {
+    rejected("INVALID_ARGUMENT", &format!("node {id} is not in the cluster"))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,125 @@
+//! Immutable views of the cluster, which `metadata` and `shared_view` build.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::registry::Registry;
+use super::{GroupId, NodeId, ReplicaId};
+
+/// The cluster as this node knows it; immutable, replaced as a whole.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterView {
+    /// The cluster's id; empty before bootstrap.
+    pub cluster_id: String,
+    /// The cluster's feature level.
+    pub feature_level: u32,
+    /// Increases with every change, including leader changes.
+    pub version: u64,
+    /// Index of the last applied metadata command. Unlike `version`, it is comparable across nodes.
+    pub metadata_index: u64,
+    /// Nodes by id.
+    pub nodes: BTreeMap<NodeId, NodeView>,
+    /// Nodes that were removed.
+    pub removed_nodes: Vec<NodeId>,
+    /// Topics by name.
+    pub topics: BTreeMap<String, Arc<TopicView>>,
+    /// Services and their instances.
+    pub registry: Arc<Registry>,
+    /// Last known leader and epoch of each Raft group, from local replicas and leaders'
+    /// announcements.
+    pub leaders: BTreeMap<GroupId, (NodeId, u64)>,
+}
+
+/// A node of the cluster.
+#[derive(Clone, Debug)]
+pub struct NodeView {
+    /// Its id.
+    pub id: NodeId,
+    /// The address advertised to other nodes.
+    pub internal_address: String,
+    /// The addresses advertised to clients, by listener name.
+    pub listeners: BTreeMap<String, String>,
+    /// Its software version.
+    pub version: String,
+    /// Its rack; empty if not set.
+    pub rack: String,
+    /// Whether it is being drained for removal.
+    pub is_draining: bool,
+}
+
+/// A topic.
+#[derive(Clone, Debug)]
+pub struct TopicView {
+    /// Its name.
+    pub name: String,
+    /// Its id.
+    pub id: String,
+    /// Its partitions, by number.
+    pub partitions: Vec<PartitionView>,
+    /// Configuration that differs from the defaults.
+    pub config: BTreeMap<String, String>,
+}
+
+/// A partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionView {
+    /// Its Raft group.
+    pub group: GroupId,
+    /// Its replicas with their nodes; the first is the preferred leader.
+    pub replicas: Vec<(ReplicaId, NodeId)>,
+    /// The target replicas of a reassignment in progress; otherwise empty.
+    pub target: Vec<(ReplicaId, NodeId)>,
+    /// Replicas of abandoned targets, which may still be Raft members.
+    pub leaving: Vec<(ReplicaId, NodeId)>,
+    /// Former members, whose data may be deleted.
+    pub removed: Vec<ReplicaId>,
+    /// The lowest replica id added after the group was created; 0 if it was never reassigned.
+    pub joined_from: ReplicaId,
+    /// A counter that increases with each reassignment.
+    pub reassignments: u64,
+}
+
+impl PartitionView {
+    /// Returns the replica assigned to a node, or the newest one if there are several.
+    pub fn assigned_to(&self, node: NodeId) -> Option<ReplicaId> {
+        let all = self.replicas.iter().chain(&self.target).chain(&self.leaving);
+        all.filter(|(_, on)| *on == node).map(|(id, _)| *id).max()
+    }
+
+    /// Returns the partition's nodes once any reassignment has finished, preferred leader first.
+    pub fn target_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let placed = if self.target.is_empty() { &self.replicas } else { &self.target };
+        placed.iter().map(|(_, node)| *node)
+    }
+
+    /// The former name of [`PartitionView::target_nodes`].
+    #[deprecated(note = "renamed to `target_nodes`")]
+    pub fn destined(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.target_nodes()
+    }
+
+    /// Whether a replica is an initial member: one that the Raft group was created with.
+    pub fn is_founding(&self, replica: ReplicaId) -> bool {
+        self.joined_from == 0 || replica < self.joined_from
+    }
+}
+
+/// The result of the readiness checks.
+#[derive(Clone, Debug, Default)]
+pub struct ReadyState {
+    /// Whether the node has joined, caught up and is serving.
+    pub ready: bool,
+    /// One human-readable line per check, such as "ok metadata: ..." or "waiting cluster: ...".
+    pub checks: Vec<String>,
+}
+
+impl ReadyState {
+    /// The first word of a check that has not passed. It is part of the `/readyz` format.
+    #[doc(hidden)]
+    pub const WAITING: &str = "waiting";
+
+    /// Returns the first check that has not passed.
+    pub fn first_waiting(&self) -> Option<&str> {
+        self.checks.iter().map(String::as_str).find(|check| check.starts_with(Self::WAITING))
+    }
+}

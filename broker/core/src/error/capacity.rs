@@ -1,0 +1,57 @@
+//! The limits on how much a cluster holds, as opposed to limits on its current load.
+
+use super::BrokerError;
+
+/// A limit that stays reached until an operator raises it or deletes something, so that retrying
+/// is pointless. Clients see it as `OVERLOADED` with `retriable` set to false.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CapacityLimit {
+    Topics,
+    Partitions,
+    Groups,
+    /// The stored size of one consumer group.
+    GroupBytes,
+    StreamPartitions,
+    Queues,
+    TopicQueues,
+    /// The schedules in one partition of their internal topic.
+    Schedules,
+}
+
+impl CapacityLimit {
+    const ALL: [Self; 8] = [
+        Self::Topics,
+        Self::Partitions,
+        Self::Groups,
+        Self::GroupBytes,
+        Self::StreamPartitions,
+        Self::Queues,
+        Self::TopicQueues,
+        Self::Schedules,
+    ];
+
+    fn description(self) -> &'static str {
+        match self {
+            Self::Topics => "number of topics (limits.topics)",
+            Self::Partitions => "number of partitions (limits.partitions)",
+            Self::Groups => "groups of one coordinator (groups.groups)",
+            Self::GroupBytes => "the group",
+            Self::StreamPartitions => "partitions of one stream",
+            Self::Queues => "number of queues",
+            Self::TopicQueues => "queues of one topic",
+            Self::Schedules => "schedules of one coordinator",
+        }
+    }
+
+    /// The error for a request that would exceed this limit, whose value is `limit`.
+    pub fn exceeded(self, limit: String) -> BrokerError {
+        BrokerError::Overloaded { what: self.description(), limit }
+    }
+
+    /// Returns the limit that `error` reports, if any. The public error variant has no field for
+    /// the kind of limit, so the description identifies it.
+    pub fn from_error(error: &BrokerError) -> Option<Self> {
+        let BrokerError::Overloaded { what, .. } = error else { return None };
+        Self::ALL.into_iter().find(|limit| limit.description() == *what)
+    }
+}

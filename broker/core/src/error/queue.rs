@@ -1,0 +1,58 @@
+//! The ways in which a request for a queue fails.
+
+use highwater_proto::typed::excerpt;
+
+use super::BrokerError;
+
+/// Why a request for a queue failed. Retrying does not help with any of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum QueueErrorKind {
+    /// No queue has this name, or it was deleted and created again.
+    Unknown,
+    /// A queue of this name exists.
+    Exists,
+    /// The queue's topic was deleted.
+    TopicDeleted,
+    /// The receipt's lock is lost.
+    StaleReceipt,
+}
+
+impl QueueErrorKind {
+    /// Returns an error of this kind. `why` is the whole message.
+    #[doc(hidden)]
+    pub fn error(self, why: impl Into<String>) -> BrokerError {
+        BrokerError::Queue { kind: self, why: why.into() }
+    }
+
+    /// The error for a queue that does not exist.
+    #[doc(hidden)]
+    pub fn unknown(name: &str) -> BrokerError {
+        let name = excerpt(name);
+        Self::Unknown.error(format!("queue '{name}' does not exist"))
+    }
+
+    /// The error for a name that is in use by a queue of `topic`.
+    #[doc(hidden)]
+    pub fn exists(name: &str, topic: &str) -> BrokerError {
+        Self::Exists.error(format!("queue '{name}' already exists, on topic '{topic}'"))
+    }
+
+    #[doc(hidden)]
+    pub fn from_error(error: &BrokerError) -> Option<Self> {
+        match error {
+            BrokerError::Queue { kind, .. } => Some(*kind),
+            _ => None,
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::Unknown => "UNKNOWN_QUEUE",
+            Self::Exists => "QUEUE_EXISTS",
+            Self::TopicDeleted => "QUEUE_TOPIC_DELETED",
+            Self::StaleReceipt => "STALE_RECEIPT",
+        }
+    }
+}

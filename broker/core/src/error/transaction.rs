@@ -1,0 +1,82 @@
+//! The ways in which a transactional request fails.
+
+use super::BrokerError;
+
+/// Why a transactional request failed. Each protocol has its own code for each kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TransactionErrorKind {
+    /// The name is not in use, or belongs to another producer ID.
+    Unknown,
+    /// Another producer has taken over the name, or the request is from an earlier transaction.
+    Fenced,
+    /// The coordinator aborted the transaction. Its producer can initialize itself again.
+    Aborted,
+    /// The request is not valid in the transaction's state.
+    InvalidState,
+    /// The previous transaction's markers are still being written.
+    Concurrent,
+    /// The requested timeout is out of range.
+    InvalidTimeout,
+    /// The transaction has too many partitions, and can only be aborted.
+    TooManyPartitions,
+    /// The partition has too many open transactions.
+    TooManyOpen,
+    /// The coordinator did not confirm that the batch belongs to an open transaction.
+    CoordinatorUnavailable,
+    /// The marker is from a coordinator that has been replaced.
+    CoordinatorFenced,
+    /// The batch has a sequence number from a transaction that has ended.
+    SequenceReused,
+}
+
+impl TransactionErrorKind {
+    /// All kinds. Nodes send a kind as its position here, so new ones go last.
+    #[doc(hidden)]
+    pub const ALL: [Self; 11] = [
+        Self::Unknown,
+        Self::Fenced,
+        Self::Aborted,
+        Self::InvalidState,
+        Self::Concurrent,
+        Self::InvalidTimeout,
+        Self::TooManyPartitions,
+        Self::TooManyOpen,
+        Self::CoordinatorUnavailable,
+        Self::CoordinatorFenced,
+        Self::SequenceReused,
+    ];
+
+    /// Returns an error of this kind. `why` is the whole message.
+    #[doc(hidden)]
+    pub fn error(self, why: impl Into<String>) -> BrokerError {
+        BrokerError::Transaction { kind: self, why: why.into() }
+    }
+
+    #[doc(hidden)]
+    pub fn from_error(error: &BrokerError) -> Option<Self> {
+        match error {
+            BrokerError::Transaction { kind, .. } => Some(*kind),
+            _ => None,
+        }
+    }
+
+    pub(super) fn reason(self) -> &'static str {
+        match self {
+            Self::Unknown => "UNKNOWN_TRANSACTION",
+            Self::Fenced => "PRODUCER_FENCED",
+            Self::Aborted => "TRANSACTION_ABORTED",
+            Self::InvalidState => "INVALID_TRANSACTION_STATE",
+            Self::Concurrent | Self::CoordinatorUnavailable => "NOT_READY",
+            Self::InvalidTimeout => "INVALID_TRANSACTION_TIMEOUT",
+            Self::TooManyPartitions => "TOO_LARGE",
+            Self::TooManyOpen => "OVERLOADED",
+            Self::CoordinatorFenced => "NOT_COORDINATOR",
+            Self::SequenceReused => "OUT_OF_ORDER_SEQUENCE",
+        }
+    }
+
+    pub(super) fn is_retriable(self) -> bool {
+        matches!(self, Self::Concurrent | Self::TooManyOpen | Self::CoordinatorUnavailable)
+    }
+}

@@ -1,0 +1,761 @@
+//! The Prometheus metrics of one broker. Each `Broker` has its own registry, and passes in
+//! per-partition values at scrape time.
+
+mod access;
+mod budget;
+mod conditions;
+mod groups;
+mod names;
+mod partitions;
+mod plain;
+mod process;
+mod queues;
+mod schedules;
+mod schemas;
+mod scrape;
+mod transactions;
+
+use std::fmt;
+
+use highwater_storage::DiskSpace;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::encoding::text::{encode_eof, encode_registry};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::registry::Registry;
+
+use access::AccessSeries;
+use budget::BudgetSeries;
+use conditions::ConditionSeries;
+pub use groups::GroupGauges;
+use groups::GroupSeries;
+use names::TopicSeries;
+pub use names::{GroupLag, SERIES_MAX, TopicTraffic};
+pub use partitions::PartitionFigures;
+pub use plain::{PLAIN_TYPE, plain};
+pub use queues::QueueFigures;
+use queues::QueueSeries;
+use schedules::ScheduleSeries;
+pub use schedules::{ScheduleCounts, ScheduleFigures};
+use schemas::SchemaSeries;
+pub use schemas::SchemaUsage;
+use scrape::scrape_registry;
+pub use transactions::TransactionFigures;
+use transactions::TransactionSeries;
+
+/// Prefix of every series.
+const PREFIX: &str = "highwater";
+
+/// Returns buckets that double from 50 microseconds to about 26 seconds.
+fn latency_buckets() -> impl Iterator<Item = f64> {
+    exponential_buckets(0.000_05, 2.0, 20)
+}
+
+fn latency_histogram() -> Histogram {
+    Histogram::new(latency_buckets())
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct RequestLabels {
+    method: &'static str,
+    code: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct MethodLabels {
+    method: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OutcomeLabels {
+    outcome: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ReasonLabels {
+    reason: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct KindLabels {
+    kind: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct VersionLabels {
+    version: &'static str,
+    commit: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct PortLabels {
+    port: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct PartitionLabels {
+    topic: String,
+    partition: u32,
+}
+
+/// The state of a local replica at scrape time.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaFigures {
+    /// The topic's name; `__metadata` for the metadata group.
+    pub topic: String,
+    /// The partition.
+    pub partition: u32,
+    /// Whether this replica leads.
+    pub is_leader: bool,
+    /// The leader epoch.
+    pub leader_epoch: u64,
+    /// First retained offset.
+    pub log_start_offset: u64,
+    /// First offset that is not readable yet.
+    pub high_watermark: u64,
+    /// Next offset to be assigned.
+    pub log_end_offset: u64,
+    /// Bytes of the log on disk.
+    pub size_bytes: u64,
+    /// Whether the replica is quarantined.
+    pub is_quarantined: bool,
+    /// Each follower's node and lag in entries. Only set on the leader.
+    pub follower_lag_entries: Vec<(u64, u64)>,
+    /// The intended number of replicas, and the number that are in sync. Only set on the leader.
+    pub replicas: Option<(usize, usize)>,
+}
+
+/// The values that are read at scrape time rather than updated continuously.
+#[derive(Clone, Debug, Default)]
+pub struct ScrapeFigures {
+    /// Whether the node is ready.
+    pub ready: bool,
+    /// Nodes of the cluster that are alive, as this node sees it.
+    pub nodes_alive: u64,
+    /// Nodes of the cluster.
+    pub nodes: u64,
+    /// Instances of services in the registry.
+    pub service_instances: usize,
+    /// Every replica on this node.
+    pub replicas: Vec<ReplicaFigures>,
+    /// The free and total space of the data directory's file system, if known.
+    pub disk: Option<DiskSpace>,
+    /// Whether the disk is full, so that the reserve is in use.
+    pub is_disk_full: bool,
+    /// The lag of the groups that this node coordinates.
+    pub group_lags: Vec<GroupLag>,
+}
+
+/// The metrics that are updated as events happen. Cheap to share; all methods take `&self` and may
+/// be called from any thread.
+pub struct Metrics {
+    registry: Registry,
+    sync_seconds: Histogram,
+    sync_groups: Histogram,
+    append_bytes: Counter,
+    append_entries: Counter,
+    scrub_bytes: Counter,
+    scrub_findings: Counter,
+    compactions: Counter,
+    compaction_read_bytes: Counter,
+    compaction_written_bytes: Counter,
+    compaction_dropped_records: Counter,
+    repairs: Family<OutcomeLabels, Counter>,
+    repair_entries: Counter,
+    replicas_asleep: Gauge,
+    clock_untrusted: Gauge,
+    elections_started: Counter,
+    leader_changes: Counter,
+    raft_messages_sent: Counter,
+    raft_sent_bytes: Counter,
+    raft_messages_dropped: Counter,
+    commit_seconds: Histogram,
+    requests: Family<RequestLabels, Counter>,
+    request_seconds: Family<MethodLabels, Histogram, fn() -> Histogram>,
+    produce_batches: Counter,
+    produce_records: Counter,
+    produce_bytes: Counter,
+    produce_failures: Family<ReasonLabels, Counter>,
+    produce_in_flight_bytes: Gauge,
+    fetch_records: Counter,
+    fetch_bytes: Counter,
+    fetch_follower_bytes: Counter,
+    streams: Family<KindLabels, Gauge>,
+    connections: Gauge,
+    connections_refused: Counter,
+    handshakes_failed: Counter,
+    tls_files_refused: Gauge,
+    tls_certificate_expires: Family<PortLabels, Gauge>,
+    groups: GroupSeries,
+    transactions: TransactionSeries,
+    schedules: ScheduleSeries,
+    schemas: SchemaSeries,
+    queues: QueueSeries,
+    partitions: parking_lot::Mutex<PartitionFigures>,
+    access: AccessSeries,
+    conditions: ConditionSeries,
+    budget: BudgetSeries,
+    topics: TopicSeries,
+}
+
+impl fmt::Debug for Metrics {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Metrics").finish_non_exhaustive()
+    }
+}
+
+impl Default for Metrics {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Metrics {
+    /// Creates the metrics, with all series at zero.
+    pub fn new() -> Self {
+        Self::with_series_max(SERIES_MAX)
+    }
+
+    /// Creates the metrics with a custom limit on per-topic and per-group series.
+    pub fn with_series_max(series_max: u32) -> Self {
+        let mut metrics = Self {
+            registry: Registry::with_prefix(PREFIX),
+            sync_seconds: latency_histogram(),
+            sync_groups: Histogram::new(exponential_buckets(1.0, 2.0, 12)),
+            append_bytes: Counter::default(),
+            scrub_bytes: Counter::default(),
+            scrub_findings: Counter::default(),
+            compactions: Counter::default(),
+            compaction_read_bytes: Counter::default(),
+            compaction_written_bytes: Counter::default(),
+            compaction_dropped_records: Counter::default(),
+            repairs: Family::default(),
+            repair_entries: Counter::default(),
+            append_entries: Counter::default(),
+            replicas_asleep: Gauge::default(),
+            clock_untrusted: Gauge::default(),
+            elections_started: Counter::default(),
+            leader_changes: Counter::default(),
+            raft_messages_sent: Counter::default(),
+            raft_sent_bytes: Counter::default(),
+            raft_messages_dropped: Counter::default(),
+            commit_seconds: latency_histogram(),
+            requests: Family::default(),
+            request_seconds: Family::new_with_constructor(latency_histogram),
+            produce_batches: Counter::default(),
+            produce_records: Counter::default(),
+            produce_bytes: Counter::default(),
+            produce_failures: Family::default(),
+            produce_in_flight_bytes: Gauge::default(),
+            fetch_records: Counter::default(),
+            fetch_bytes: Counter::default(),
+            fetch_follower_bytes: Counter::default(),
+            streams: Family::default(),
+            connections: Gauge::default(),
+            connections_refused: Counter::default(),
+            handshakes_failed: Counter::default(),
+            tls_files_refused: Gauge::default(),
+            tls_certificate_expires: Family::default(),
+            groups: GroupSeries::default(),
+            transactions: TransactionSeries::default(),
+            schedules: ScheduleSeries::default(),
+            schemas: SchemaSeries::default(),
+            queues: QueueSeries::default(),
+            partitions: parking_lot::Mutex::default(),
+            access: AccessSeries::default(),
+            conditions: ConditionSeries::default(),
+            budget: BudgetSeries::default(),
+            topics: TopicSeries::new(series_max),
+        };
+        metrics.register_log_and_raft();
+        metrics.register_requests();
+        metrics.groups.register(&mut metrics.registry);
+        metrics.transactions.register(&mut metrics.registry);
+        metrics.schedules.register(&mut metrics.registry);
+        metrics.schemas.register(&mut metrics.registry);
+        metrics.queues.register(&mut metrics.registry);
+        metrics.access.register(&mut metrics.registry);
+        metrics.conditions.register(&mut metrics.registry);
+        metrics.budget.register(&mut metrics.registry);
+        metrics
+    }
+
+    fn register_log_and_raft(&mut self) {
+        let registry = &mut self.registry;
+        let build = Family::<VersionLabels, Gauge>::default();
+        let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("HIGHWATER_COMMIT"));
+        build.get_or_create(&VersionLabels { version, commit }).set(1);
+        registry.register("build_info", "Version and commit of the broker; always 1", build);
+        registry.register(
+            "sync_seconds",
+            "Time to make a group of replicas durable with one sync",
+            self.sync_seconds.clone(),
+        );
+        registry.register(
+            "sync_groups",
+            "Replicas made durable by one sync",
+            self.sync_groups.clone(),
+        );
+        registry.register("append_bytes", "Bytes appended to logs", self.append_bytes.clone());
+        registry.register(
+            "append_entries",
+            "Entries appended to logs",
+            self.append_entries.clone(),
+        );
+        registry.register(
+            "scrub_bytes",
+            "Bytes of sealed segments checked for corruption",
+            self.scrub_bytes.clone(),
+        );
+        registry.register(
+            "scrub_findings",
+            "Corruptions found by scrubbing",
+            self.scrub_findings.clone(),
+        );
+        registry.register("compactions", "Compactions of partitions", self.compactions.clone());
+        registry.register(
+            "compaction_read_bytes",
+            "Bytes of batches read by compactions",
+            self.compaction_read_bytes.clone(),
+        );
+        registry.register(
+            "compaction_written_bytes",
+            "Bytes of batches retained and rewritten by compactions",
+            self.compaction_written_bytes.clone(),
+        );
+        registry.register(
+            "compaction_dropped_records",
+            "Records superseded by a later one of their key, and expired tombstones",
+            self.compaction_dropped_records.clone(),
+        );
+        registry.register(
+            "repairs",
+            "Damaged replicas, by outcome (repaired, failed)",
+            self.repairs.clone(),
+        );
+        registry.register(
+            "repair_entries",
+            "Entries fetched from other replicas for repairs",
+            self.repair_entries.clone(),
+        );
+        registry.register(
+            "replicas_asleep",
+            "Replicas of idle groups, which neither tick nor send heartbeats",
+            self.replicas_asleep.clone(),
+        );
+        registry.register(
+            "clock_doubted",
+            "1 while this machine's clock disagrees with the cluster time",
+            self.clock_untrusted.clone(),
+        );
+        registry.register(
+            "elections_started",
+            "Elections started by replicas on this node",
+            self.elections_started.clone(),
+        );
+        registry.register(
+            "leader_changes",
+            "Changes of leader seen by replicas on this node",
+            self.leader_changes.clone(),
+        );
+        registry.register(
+            "raft_messages_sent",
+            "Raft messages queued for other nodes",
+            self.raft_messages_sent.clone(),
+        );
+        registry.register(
+            "raft_sent_bytes",
+            "Bytes of Raft messages queued for other nodes",
+            self.raft_sent_bytes.clone(),
+        );
+        registry.register(
+            "raft_messages_dropped",
+            "Raft messages dropped: a full queue, a broken stream, or not valid",
+            self.raft_messages_dropped.clone(),
+        );
+        registry.register(
+            "commit_seconds",
+            "Time from append to commit on the leader",
+            self.commit_seconds.clone(),
+        );
+    }
+
+    fn register_requests(&mut self) {
+        let registry = &mut self.registry;
+        registry.register(
+            "requests",
+            "Completed gRPC calls, by method and status code",
+            self.requests.clone(),
+        );
+        registry.register(
+            "request_seconds",
+            "Time of unary gRPC calls, by method",
+            self.request_seconds.clone(),
+        );
+        registry.register(
+            "produce_batches",
+            "Record batches acknowledged to publishers",
+            self.produce_batches.clone(),
+        );
+        registry.register(
+            "produce_records",
+            "Records acknowledged to publishers",
+            self.produce_records.clone(),
+        );
+        registry.register(
+            "produce_bytes",
+            "Bytes of record batches acknowledged to publishers",
+            self.produce_bytes.clone(),
+        );
+        registry.register(
+            "produce_failures",
+            "Record batches that failed, by reason",
+            self.produce_failures.clone(),
+        );
+        registry.register(
+            "produce_in_flight_bytes",
+            "Bytes of record batches that wait for their acknowledgement",
+            self.produce_in_flight_bytes.clone(),
+        );
+        registry.register("fetch_records", "Records sent to consumers", self.fetch_records.clone());
+        registry.register(
+            "fetch_bytes",
+            "Bytes of records sent to consumers",
+            self.fetch_bytes.clone(),
+        );
+        registry.register(
+            "fetch_follower_bytes",
+            "Bytes of records sent to consumers from replicas that do not lead",
+            self.fetch_follower_bytes.clone(),
+        );
+        registry.register(
+            "streams",
+            "Open streams, by kind (produce, subscribe, metadata)",
+            self.streams.clone(),
+        );
+        registry.register("connections", "Open client connections", self.connections.clone());
+        registry.register(
+            "connections_refused",
+            "Client connections closed immediately because limits.connections was reached",
+            self.connections_refused.clone(),
+        );
+        registry.register(
+            "tls_handshakes_failed",
+            "Connections of clients and other nodes closed because their TLS handshake failed",
+            self.handshakes_failed.clone(),
+        );
+        registry.register(
+            "tls_files_refused",
+            "1 while the TLS files are invalid and the previous ones remain in use",
+            self.tls_files_refused.clone(),
+        );
+        registry.register(
+            "tls_certificate_expires_timestamp_seconds",
+            "Expiry time of the certificate on each port",
+            self.tls_certificate_expires.clone(),
+        );
+    }
+
+    /// Records a sync that made `groups` replicas durable in `seconds`.
+    pub fn sync_done(&self, seconds: f64, groups: usize) {
+        self.sync_seconds.observe(seconds);
+        self.sync_groups.observe(u32::try_from(groups).map_or(f64::MAX, f64::from));
+    }
+
+    /// Counts entries appended to a log.
+    pub fn append_done(&self, bytes: u64, entries: u64) {
+        self.append_bytes.inc_by(bytes);
+        self.append_entries.inc_by(entries);
+    }
+
+    /// Counts scrubbed bytes and the corruptions found in them.
+    pub fn scrubbed(&self, bytes: u64, findings: u64) {
+        self.scrub_bytes.inc_by(bytes);
+        self.scrub_findings.inc_by(findings);
+    }
+
+    /// Records a compaction of a partition.
+    pub fn compacted(&self, read_bytes: u64, written_bytes: u64, dropped_records: u64) {
+        self.compactions.inc();
+        self.compaction_read_bytes.inc_by(read_bytes);
+        self.compaction_written_bytes.inc_by(written_bytes);
+        self.compaction_dropped_records.inc_by(dropped_records);
+    }
+
+    /// Records the outcome of repairing a damaged replica, and the entries fetched for it.
+    pub fn repaired(&self, is_repaired: bool, entries: u64) {
+        let outcome = if is_repaired { "repaired" } else { "failed" };
+        self.repairs.get_or_create(&OutcomeLabels { outcome }).inc();
+        self.repair_entries.inc_by(entries);
+    }
+
+    /// Sets the number of sleeping replicas.
+    pub fn replicas_asleep(&self, now: usize) {
+        self.replicas_asleep.set(i64::try_from(now).unwrap_or(i64::MAX));
+    }
+
+    /// Sets whether the wall clock is distrusted.
+    pub fn set_clock_untrusted(&self, is_untrusted: bool) {
+        self.clock_untrusted.set(is_untrusted.into());
+    }
+
+    /// The former name of [`Metrics::set_clock_untrusted`].
+    #[deprecated(note = "renamed to `set_clock_untrusted`")]
+    pub fn clock_doubted(&self, is_doubted: bool) {
+        self.set_clock_untrusted(is_doubted);
+    }
+
+    /// Returns whether the wall clock is distrusted.
+    pub fn is_clock_untrusted(&self) -> bool {
+        self.clock_untrusted.get() != 0
+    }
+
+    /// The former name of [`Metrics::is_clock_untrusted`].
+    #[deprecated(note = "renamed to `is_clock_untrusted`")]
+    pub fn is_clock_doubted(&self) -> bool {
+        self.is_clock_untrusted()
+    }
+
+    /// Counts elections started by local replicas.
+    pub fn elections_started(&self, n: u64) {
+        self.elections_started.inc_by(n);
+    }
+
+    /// Counts leader changes observed by local replicas.
+    pub fn leader_changes(&self, n: u64) {
+        self.leader_changes.inc_by(n);
+    }
+
+    /// Counts Raft messages queued for other nodes.
+    pub fn raft_messages_sent(&self, n: u64, bytes: u64) {
+        self.raft_messages_sent.inc_by(n);
+        self.raft_sent_bytes.inc_by(bytes);
+    }
+
+    /// Counts dropped Raft messages.
+    pub fn raft_messages_dropped(&self, n: u64) {
+        self.raft_messages_dropped.inc_by(n);
+    }
+
+    /// Records the time from the arrival of an append to its commit.
+    pub fn commit_latency(&self, seconds: f64) {
+        self.commit_seconds.observe(seconds);
+    }
+
+    /// Counts a finished request. `seconds` is `None` for streams, whose duration is not a measure
+    /// of latency.
+    pub fn request_done(&self, method: &'static str, code: &'static str, seconds: Option<f64>) {
+        self.requests.get_or_create(&RequestLabels { method, code }).inc();
+        if let Some(seconds) = seconds {
+            self.request_seconds.get_or_create(&MethodLabels { method }).observe(seconds);
+        }
+    }
+
+    /// Counts a batch that was acknowledged to its publisher.
+    pub fn produced(&self, records: u64, bytes: u64) {
+        self.produce_batches.inc();
+        self.produce_records.inc_by(records);
+        self.produce_bytes.inc_by(bytes);
+    }
+
+    /// Counts a batch that failed.
+    pub fn produce_failed(&self, reason: &'static str) {
+        self.produce_failures.get_or_create(&ReasonLabels { reason }).inc();
+    }
+
+    /// Counts a batch's bytes as in flight until the guard is dropped.
+    pub fn produce_in_flight(&self, bytes: u64) -> GaugeGuard {
+        GaugeGuard::add(&self.produce_in_flight_bytes, i64::try_from(bytes).unwrap_or(i64::MAX))
+    }
+
+    /// Counts records sent to a consumer.
+    pub fn fetched(&self, records: u64, bytes: u64) {
+        self.fetch_records.inc_by(records);
+        self.fetch_bytes.inc_by(bytes);
+    }
+
+    /// Counts fetched bytes that a follower served.
+    pub fn fetched_from_follower(&self, bytes: u64) {
+        self.fetch_follower_bytes.inc_by(bytes);
+    }
+
+    /// Counts a stream as open until the guard is dropped.
+    pub fn stream_opened(&self, kind: &'static str) -> GaugeGuard {
+        GaugeGuard::add(&self.streams.get_or_create(&KindLabels { kind }), 1)
+    }
+
+    /// Counts a client connection as open until the guard is dropped.
+    pub fn connection_opened(&self) -> GaugeGuard {
+        GaugeGuard::add(&self.connections, 1)
+    }
+
+    /// Counts a client connection that was rejected at the connection limit.
+    pub fn connection_refused(&self) {
+        self.connections_refused.inc();
+    }
+
+    /// Counts a failed TLS handshake.
+    pub fn handshake_failed(&self) {
+        self.handshakes_failed.inc();
+    }
+
+    /// Sets whether the TLS files on disk are invalid.
+    pub fn set_tls_files_refused(&self, is_refused: bool) {
+        self.tls_files_refused.set(i64::from(is_refused));
+    }
+
+    /// Sets the expiry of the certificate on `port`, in Unix seconds.
+    pub fn set_tls_certificate_expires(&self, port: &'static str, seconds: i64) {
+        self.tls_certificate_expires.get_or_create(&PortLabels { port }).set(seconds);
+    }
+
+    /// Returns the number of entries that this node has appended to its logs.
+    #[doc(hidden)]
+    pub fn appended_entries(&self) -> u64 {
+        self.append_entries.get()
+    }
+
+    /// Renders all series, including those in `figures`, in the OpenMetrics 1.0 text format.
+    pub fn render(&self, figures: &ScrapeFigures) -> String {
+        let mut text = String::new();
+        // Writing to a `String` cannot fail. If an encoder rejects a value, return the partial
+        // output.
+        let mut scraped = scrape_registry(figures);
+        self.topics.register(&mut scraped, &figures.group_lags);
+        self.transactions.register_figures(&mut scraped, self.topics.series_max);
+        self.schedules.register_figures(&mut scraped);
+        self.partitions.lock().register(&mut scraped);
+        self.queues.register_figures(&mut scraped, self.topics.series_max);
+        let outcome = encode_registry(&mut text, &self.registry)
+            .and_then(|()| encode_registry(&mut text, &scraped))
+            .and_then(|()| encode_registry(&mut text, &process::registry()))
+            .and_then(|()| encode_eof(&mut text));
+        if let Err(error) = outcome {
+            tracing::error!(%error, "metrics could not be rendered in full");
+        }
+        text
+    }
+}
+
+/// Subtracts the amount that it added to a gauge when it is dropped.
+#[derive(Debug)]
+pub struct GaugeGuard {
+    gauge: Gauge,
+    amount: i64,
+}
+
+impl GaugeGuard {
+    fn add(gauge: &Gauge, amount: i64) -> Self {
+        gauge.inc_by(amount);
+        Self { gauge: gauge.clone(), amount }
+    }
+}
+
+impl Drop for GaugeGuard {
+    fn drop(&mut self) {
+        self.gauge.dec_by(self.amount);
+    }
+}
+
+fn gauge_value(value: u64) -> i64 {
+    i64::try_from(value).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn populated() -> (Metrics, ScrapeFigures) {
+        let metrics = Metrics::new();
+        metrics.request_done("Produce", "OK", Some(0.001));
+        metrics.repaired(true, 1);
+        metrics.produce_failed("NOT_LEADER");
+        metrics.denied("see");
+        drop(metrics.stream_opened("produce"));
+        metrics.set_tls_certificate_expires("clients", 1);
+        let replica = ReplicaFigures {
+            topic: "orders".into(),
+            is_leader: true,
+            high_watermark: 7,
+            follower_lag_entries: vec![(2, 3)],
+            replicas: Some((3, 2)),
+            ..ReplicaFigures::default()
+        };
+        metrics.topic("orders").produced(1);
+        let dead_letters = vec![("billing.dead-letter".to_owned(), 0, 1)];
+        metrics.set_partition_figures(PartitionFigures { missing_replicas: 0, dead_letters });
+        metrics.set_partitions_without_offset([(("billing".into(), "orders".into()), 1)]);
+        metrics.set_transaction_figures(TransactionFigures {
+            open: vec![Default::default()],
+            unstable_offsets: vec![("orders".into(), 1)],
+        });
+        let states = vec![Default::default()];
+        metrics.set_queue_figures(vec![QueueFigures { states, ..Default::default() }]);
+        let lag = GroupLag { seconds: Some(1.5), ..Default::default() };
+        let figures = ScrapeFigures {
+            ready: true,
+            replicas: vec![replica],
+            disk: Some(DiskSpace { free_bytes: 1, total_bytes: 2 }),
+            group_lags: vec![lag],
+            ..Default::default()
+        };
+        (metrics, figures)
+    }
+
+    #[test]
+    fn docs_and_registry_name_the_same_series() {
+        let (metrics, figures) = populated();
+        let rendered = metrics.render(&figures);
+        let in_registry: BTreeSet<&str> = rendered
+            .lines()
+            .filter_map(|line| line.strip_prefix("# TYPE "))
+            .filter_map(|line| line.split(' ').next())
+            .collect();
+        let docs = include_str!("../../../docs/metrics.md");
+        // A counter's series name ends in `_total`, but the name in its TYPE line does not.
+        let in_docs: BTreeSet<&str> = docs
+            .lines()
+            .filter_map(|line| line.strip_prefix("| `"))
+            .filter_map(|line| line.split(['`', '{']).next())
+            .map(|name| name.strip_suffix("_total").unwrap_or(name))
+            .collect();
+        assert_eq!(in_registry, in_docs);
+        let prefixes = ["highwater_", "process_"];
+        assert!(
+            in_registry.iter().all(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)))
+        );
+    }
+
+    #[test]
+    fn scrape_includes_counters_and_scrape_time_gauges_and_ends_with_eof() {
+        let (metrics, figures) = populated();
+        metrics.append_done(100, 2);
+        let text = metrics.render(&figures);
+        for line in [
+            "highwater_append_bytes_total 100",
+            "highwater_partition_high_watermark{topic=\"orders\",partition=\"0\"} 7",
+            "highwater_follower_lag_entries{topic=\"orders\",partition=\"0\",node=\"2\"} 3",
+            "highwater_requests_total{method=\"Produce\",code=\"OK\"} 1",
+            "highwater_leaders 1",
+            "highwater_partition_in_sync_replicas{topic=\"orders\",partition=\"0\"} 2",
+            "highwater_disk_free_bytes 1",
+            "highwater_streams{kind=\"produce\"} 0",
+        ] {
+            assert!(text.lines().any(|found| found == line), "{line} is missing in\n{text}");
+        }
+        assert!(text.ends_with("# EOF\n"));
+    }
+
+    #[test]
+    fn dropping_a_guard_restores_the_gauge() {
+        let metrics = Metrics::new();
+        let guard = metrics.produce_in_flight(10);
+        assert_eq!(metrics.produce_in_flight_bytes.get(), 10);
+        drop(guard);
+        assert_eq!(metrics.produce_in_flight_bytes.get(), 0);
+    }
+}

@@ -1,0 +1,165 @@
+//! Metrics of the queues in the partitions that this node leads.
+
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use highwater_proto::queue::state_name;
+use highwater_proto::v1;
+use parking_lot::Mutex;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+
+use super::names::{EscapedLabel, OTHER};
+use super::{Metrics, OutcomeLabels, gauge_value};
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct QueueLabels {
+    queue: EscapedLabel,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct StateLabels {
+    queue: EscapedLabel,
+    state: &'static str,
+}
+
+/// One queue's values at scrape time.
+#[derive(Debug, Default)]
+pub struct QueueFigures {
+    pub queue: String,
+    pub counts: v1::QueueCounts,
+    /// The state of each partition.
+    pub states: Vec<v1::QueuePartitionState>,
+    /// The age of the oldest unfinished message; zero if there is none.
+    pub oldest_age: Duration,
+}
+
+/// The queue series.
+#[derive(Debug, Default)]
+pub(super) struct QueueSeries {
+    deliveries: Counter,
+    redeliveries: Counter,
+    settlements: Family<OutcomeLabels, Counter>,
+    figures: Mutex<Vec<QueueFigures>>,
+}
+
+impl QueueSeries {
+    pub(super) fn register(&self, registry: &mut Registry) {
+        // Start at zero, or `increase` would miss the first of each outcome.
+        for outcome in ["acknowledged", "retried", "rejected", "extended", "released", "stale"] {
+            self.settlements.get_or_create(&OutcomeLabels { outcome }).inc_by(0);
+        }
+        registry.register(
+            "queue_deliveries",
+            "Messages delivered to workers",
+            self.deliveries.clone(),
+        );
+        registry.register(
+            "queue_redeliveries",
+            "Deliveries that followed a failed one",
+            self.redeliveries.clone(),
+        );
+        registry.register(
+            "queue_settlements",
+            "Messages that workers settled, by outcome",
+            self.settlements.clone(),
+        );
+    }
+
+    /// Adds the latest figures to a scrape, with series for at most `queues_max` queues.
+    pub(super) fn register_figures(&self, registry: &mut Registry, queues_max: usize) {
+        let [messages, failed, partitions] =
+            [(); 3].map(|()| Family::<StateLabels, Gauge>::default());
+        let ages = Family::<QueueLabels, Gauge<f64, AtomicU64>>::default();
+        for (index, figures) in self.figures.lock().iter().enumerate() {
+            let name = if index < queues_max { figures.queue.as_str() } else { OTHER };
+            let queue = || EscapedLabel(name.to_owned());
+            let add = |family: &Family<StateLabels, Gauge>, state, value| {
+                let labels = StateLabels { queue: queue(), state };
+                family.get_or_create(&labels).inc_by(gauge_value(value));
+            };
+            let counts = figures.counts;
+            add(&messages, "ready", counts.ready);
+            add(&messages, "in_flight", counts.in_flight);
+            add(&messages, "delayed", counts.delayed);
+            add(&messages, "dead_lettering", counts.dead_lettering);
+            add(&messages, "stuck", counts.stuck);
+            add(&failed, "dead_lettered", counts.dead_lettered);
+            add(&failed, "dropped", counts.dropped);
+            add(&failed, "expired", counts.expired);
+            figures.states.iter().for_each(|state| add(&partitions, state_name(*state), 1));
+            let age = ages.get_or_create(&QueueLabels { queue: queue() });
+            age.set(age.get().max(figures.oldest_age.as_secs_f64()));
+        }
+        registry.register(
+            "queue_messages",
+            "Unfinished messages in the partitions led here, by state",
+            messages,
+        );
+        registry.register(
+            "queue_unhandled_messages",
+            "Messages of the partitions led here that were dead-lettered, dropped or expired so far",
+            failed,
+        );
+        registry.register(
+            "queue_partitions",
+            "Partitions led here, by why they are or are not delivering",
+            partitions,
+        );
+        registry.register(
+            "queue_oldest_message_seconds",
+            "Age of the oldest unfinished message in the partitions led here",
+            ages,
+        );
+    }
+}
+
+impl Metrics {
+    /// Counts delivered messages, of which `repeated` had failed before.
+    #[doc(hidden)]
+    pub fn queue_delivered(&self, count: u64, repeated: u64) {
+        self.queues.deliveries.inc_by(count);
+        self.queues.redeliveries.inc_by(repeated);
+    }
+
+    /// Counts receipts with one outcome.
+    #[doc(hidden)]
+    pub fn queue_settled(&self, outcome: &'static str, count: u64) {
+        self.queues.settlements.get_or_create(&OutcomeLabels { outcome }).inc_by(count);
+    }
+
+    /// Replaces the figures of all queues.
+    #[doc(hidden)]
+    pub fn set_queue_figures(&self, figures: Vec<QueueFigures>) {
+        *self.queues.figures.lock() = figures;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metrics::ScrapeFigures;
+
+    #[test]
+    fn names_are_escaped_and_queues_over_the_limit_are_summed() {
+        let metrics = Metrics::with_series_max(1);
+        let figures = [("\"g:t", 1), ("b", 2), ("c", 3)].map(|(name, stuck)| QueueFigures {
+            queue: name.to_owned(),
+            counts: v1::QueueCounts { stuck, ..Default::default() },
+            oldest_age: Duration::from_secs(10 - stuck),
+            ..Default::default()
+        });
+        metrics.set_queue_figures(figures.into());
+        let page = metrics.render(&ScrapeFigures::default());
+        for line in [
+            r#"highwater_queue_messages{queue="\"g:t",state="stuck"} 1"#,
+            r#"highwater_queue_messages{queue="other",state="stuck"} 5"#,
+            r#"highwater_queue_oldest_message_seconds{queue="other"} 8.0"#,
+        ] {
+            assert!(page.lines().any(|it| it == line), "{line} is not in {page}");
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The kinds of proposals, and the feature level that each requires.
+
+use bytes::Bytes;
+use highwater_proto::batch::{BATCH_BYTES_MAX, BatchHeader, LARGE_BATCHES_LEVEL};
+use highwater_proto::internal::MembersChange;
+use highwater_proto::v1::Acks;
+
+use super::Expectations;
+use crate::replica::envelope::EntryKind;
+use crate::replica::fences::CONDITIONS_LEVEL;
+use crate::replica::marker::{Marker, TRANSACTIONS_LEVEL, Verification};
+use crate::replica::queue_relays::RelayOwner;
+
+/// A request to append an entry. The response carries the same `token`.
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    pub(crate) token: u64,
+    pub(crate) body: ProposalBody,
+}
+
+/// The feature level required to propose compacted batches. Older nodes expect those only in
+/// compacted segments, and reject them as log entries.
+const COMPACTED_BATCHES_LEVEL: u32 = 5;
+
+/// The feature level required to propose batches with log-append time, which older nodes reject.
+const LOG_APPEND_TIME_LEVEL: u32 = 6;
+
+/// The sequence number at which a producer that the partition does not know may start.
+///
+/// Kafka clients continue their sequence after a partition has forgotten them. But a client also
+/// counts earlier batches as delivered once a later one is acknowledged, so accepting a gap from a
+/// producer that is merely new would lose its first batches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FirstSequence {
+    #[default]
+    Zero,
+    /// Any sequence number, if the partition may have evicted the producer from its table.
+    AnyIfEvicted,
+    /// Any sequence number, because the log that the producer wrote to may be gone.
+    Any,
+}
+
+/// The terms on which a batch is appended.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Conditions {
+    /// The required leader epoch.
+    pub leader_epoch: Option<u64>,
+    pub first_sequence: FirstSequence,
+    /// The required log end offset, so that restored records keep their original offsets.
+    pub base_offset: Option<u64>,
+    /// Whether the append time replaces the records' timestamps.
+    pub stamps_append_time: bool,
+    /// Whether the batch may draw on the reserve when the disk is full.
+    pub may_use_reserve: bool,
+    /// Lets a transactional batch open its transaction in this partition.
+    pub verification: Option<Verification>,
+    /// Whether the batch may only be acknowledged as a duplicate. If it is new, nothing is
+    /// appended, and the error is `InvalidBatch`.
+    pub is_retry_only: bool,
+}
+
+#[derive(Debug)]
+pub enum ProposalBody {
+    /// A validated batch.
+    Batch { batch: Bytes, header: BatchHeader, acks: Acks, conditions: Conditions },
+    /// A validated batch that is appended with `quorum-fsync` if the log is as `expected`.
+    Conditional {
+        batch: Bytes,
+        header: BatchHeader,
+        conditions: Conditions,
+        expected: Box<Expectations>,
+    },
+    /// Claims the writer fence with this name. The response is sent once the claim is applied.
+    ClaimFence(String),
+    /// Ends a transaction. The response is sent once the marker is committed.
+    Marker {
+        marker: Marker,
+        /// Set if no coordinator knows the transaction: its first offset. Only the marker's
+        /// producer ID and outcome are then used.
+        orphan_at: Option<u64>,
+        /// The required leader epoch.
+        leader_epoch: Option<u64>,
+    },
+    /// An encoded `QueuesEntry`. The response is sent once it is committed.
+    Queues { entry: Bytes, leader_epoch: u64 },
+    /// Forgets these owners' relays. The response is sent once that is committed.
+    RetireRelays(Vec<RelayOwner>),
+    /// A state machine command. The response is the result of `apply`.
+    Command(Bytes),
+    /// Advances the log start offset. The response is the new offset, once applied.
+    AdvanceLogStart(u64),
+    /// Changes the membership. The response is sent once the change is applied.
+    Members(MembersChange),
+}
+
+impl ProposalBody {
+    pub(super) fn kind(&self) -> EntryKind {
+        match self {
+            Self::Batch { .. } | Self::Conditional { .. } => EntryKind::Batch,
+            Self::ClaimFence(_) => EntryKind::Fence,
+            Self::Marker { .. } => EntryKind::Marker,
+            Self::Queues { .. } => EntryKind::Queues,
+            Self::RetireRelays(_) => EntryKind::RetireRelays,
+            Self::Command(_) => EntryKind::Command,
+            Self::AdvanceLogStart(_) => EntryKind::AdvanceLogStart,
+            Self::Members(_) => EntryKind::Members,
+        }
+    }
+
+    /// Returns the size of a payload that may be large, or 0 for other proposals.
+    pub(super) fn batch_bytes(&self) -> u64 {
+        match self {
+            Self::Batch { batch, .. } | Self::Conditional { batch, .. } => batch.len() as u64,
+            Self::Queues { entry, .. } => entry.len() as u64,
+            _ => 0,
+        }
+    }
+
+    /// Returns the cluster feature level that this proposal requires.
+    pub(super) fn required_feature_level(&self) -> u32 {
+        match self {
+            Self::Batch { header, .. } if header.is_transactional() => TRANSACTIONS_LEVEL,
+            Self::Batch { batch, .. } if batch.len() > BATCH_BYTES_MAX => LARGE_BATCHES_LEVEL,
+            Self::Batch { header, conditions, .. }
+                if conditions.stamps_append_time || header.is_log_append_time() =>
+            {
+                LOG_APPEND_TIME_LEVEL
+            }
+            Self::Batch { header, .. } if header.is_compacted() => COMPACTED_BATCHES_LEVEL,
+            Self::Conditional { .. } => CONDITIONS_LEVEL,
+            other => other.kind().required_feature_level(),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The summary of a replica's state that readers and request routing work from.
+
+use std::collections::BTreeMap;
+
+use super::Core;
+use crate::replica::aborted_index::AbortedSpan;
+use crate::replica::queue_relays::RelayOwner;
+use crate::replica::queues::QueueStates;
+
+/// The state of a replica that is published to readers and request routing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReplicaView {
+    pub is_leader: bool,
+    /// The replica is in service, so committed records can be read from it.
+    pub(crate) is_in_service: bool,
+    /// The leader has committed an entry in its own term, so its high watermark is at least that of
+    /// any earlier leader.
+    pub is_established_leader: bool,
+    /// On the leader: a membership change is in the log but not yet applied.
+    pub(crate) is_changing_members: bool,
+    /// Replica id of the leader; 0 if none is known.
+    pub leader: u64,
+    pub term: u64,
+    pub log_start_offset: u64,
+    /// The first offset of the oldest transaction without a committed marker, or else the high
+    /// watermark. Never below `log_start_offset`.
+    pub stable_offset: u64,
+    pub high_watermark: u64,
+    pub log_end_offset: u64,
+    /// The end of the batches that may have been acknowledged before they were committed.
+    pub(crate) acknowledged_end_offset: u64,
+    /// The last entry known to be committed.
+    pub committed_index: u64,
+    pub aborted: AbortedSpan,
+    /// The offset after the last appended marker.
+    pub markers_end_offset: u64,
+    /// The log state includes at least one queue.
+    pub has_queues: bool,
+}
+
+/// The progress of a partition's queues after one entry, which may not be committed yet.
+#[derive(Debug)]
+pub struct QueueFloors {
+    pub index: u64,
+    pub term: Option<u64>,
+    /// By queue ID.
+    pub first_unfinished: BTreeMap<u64, u64>,
+}
+
+impl Core {
+    pub(crate) fn view(&self) -> ReplicaView {
+        let is_leader = self.is_leader() && self.quarantined.is_none();
+        ReplicaView {
+            is_leader,
+            is_in_service: self.quarantined.is_none(),
+            is_established_leader: is_leader && self.raw.raft.commit_to_current_term(),
+            is_changing_members: is_leader && self.is_changing_members(),
+            leader: self.raw.raft.leader_id,
+            term: self.raw.raft.term,
+            log_start_offset: self.state.log_start_offset,
+            stable_offset: self.stable_offset(),
+            high_watermark: self.high_watermark,
+            log_end_offset: self.log.next_offset(),
+            // Another leader may have truncated the log since.
+            acknowledged_end_offset: self.acknowledged_end_offset.min(self.log.next_offset()),
+            committed_index: self.committed,
+            aborted: self.derived.transactions.aborted_span(),
+            markers_end_offset: self.derived.transactions.markers_end_offset(),
+            has_queues: !self.derived.queues.by_id.is_empty(),
+        }
+    }
+
+    /// Returns the state of the partition's queues after the last appended entry.
+    pub fn queue_states(&self) -> &QueueStates {
+        &self.derived.queues
+    }
+
+    pub fn relay_owners(&self) -> Vec<RelayOwner> {
+        self.derived.producers.relay_owners()
+    }
+
+    pub(crate) fn queue_floors(&self) -> QueueFloors {
+        let (index, queues) = (self.reader().last_index(), self.queue_states().by_id.iter());
+        let first_unfinished = queues.map(|(id, queue)| (*id, queue.first_unfinished())).collect();
+        QueueFloors { index, term: self.reader().term(index), first_unfinished }
+    }
+}

@@ -1,0 +1,60 @@
+//! Reads the groups that this node coordinates, for monitoring.
+//!
+//! The coordinators do not confirm their leadership, because that would wake their Raft groups. A
+//! deposed coordinator may therefore still respond.
+
+use std::time::Duration;
+
+use super::commands::{Command, DescribedGroup};
+use super::coordinator::Groups;
+use super::engine::TopicPartition;
+use super::state::GroupState;
+use crate::coordinator::call;
+use crate::error::BrokerError;
+
+/// A group's name and its description.
+pub type ObservedGroup = (String, DescribedGroup);
+
+impl Groups {
+    /// Describes the groups whose names `is_wanted` accepts.
+    pub async fn observe(
+        &self,
+        is_wanted: impl Fn(&str) -> bool + Clone + Send + 'static,
+    ) -> Result<Vec<ObservedGroup>, BrokerError> {
+        self.inspect(move |name, state, now| {
+            is_wanted(name).then(|| (name.to_owned(), state.describe(now)))
+        })
+        .await
+    }
+
+    /// Returns each group's committed offsets, which is much cheaper than describing it.
+    pub async fn observe_offsets(
+        &self,
+    ) -> Result<Vec<(String, Vec<(TopicPartition, i64)>)>, BrokerError> {
+        self.inspect(|name, state, _| {
+            let offsets = state.offsets.iter().map(|(at, it)| (at.clone(), it.offset));
+            Some((name.to_owned(), offsets.collect()))
+        })
+        .await
+    }
+
+    /// Calls `read` for each group, in its coordinator's task.
+    async fn inspect<T: Send + 'static>(
+        &self,
+        read: impl Fn(&str, &GroupState, Duration) -> Option<T> + Clone + Send + 'static,
+    ) -> Result<Vec<T>, BrokerError> {
+        let mut all = Vec::new();
+        for commands in self.coordinators().local_queues()? {
+            let read = read.clone();
+            let found = call::<_, Vec<T>>(&commands, move |reply_to| {
+                Command::Inspect(Box::new(move |groups, now| {
+                    let found = groups.iter().filter_map(|(name, state)| read(name, state, now));
+                    // The caller may have stopped waiting.
+                    let _ = reply_to.send(Ok(found.collect()));
+                }))
+            });
+            all.extend(found.await?);
+        }
+        Ok(all)
+    }
+}

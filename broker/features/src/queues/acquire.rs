@@ -1,0 +1,323 @@
+//! Gets messages for a worker: asks the machine for offsets, reads them, and locks them.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_proto::batch::RecordView;
+
+use super::leader::Called;
+use super::machine::{Availability, Delivery, Next, Queue, Receipt, Worker};
+use super::partition::QueuePartition;
+use super::pending_locks::PendingLocks;
+use super::reader::{Reader, offset_of};
+use crate::error::BrokerError;
+
+/// The most offsets that one call to the machine chooses or scans.
+const STEP_MESSAGES_MAX: usize = 512;
+/// The most such calls for one request, enough to scan the look-ahead in batches of one record.
+/// If they find nothing, the partition remains ready.
+const STEPS_MAX: usize = 32_768;
+/// The longest that a request waits for the commit of gaps that hold back later messages.
+const GAPS_WAIT_MAX: Duration = Duration::from_millis(500);
+/// What a record adds to a response besides its payload.
+const RECORD_OVERHEAD_BYTES: usize = 64;
+/// What each of its headers adds.
+const HEADER_OVERHEAD_BYTES: usize = 12;
+
+/// How much a worker wants.
+#[derive(Clone, Copy, Debug)]
+pub struct Demand {
+    pub count_max: usize,
+    /// The first message or batch may exceed this.
+    pub bytes_max: usize,
+    pub availability: Availability,
+}
+
+/// What a worker may get after a partition's messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sequel {
+    /// Messages from other partitions.
+    More,
+    /// Nothing in this response, because of messages that may make a whole response fail.
+    Respond,
+    /// Nothing until it is idle, because of a message that may crash it. It either holds that
+    /// message, or is to get it next.
+    Drain,
+}
+
+/// Locked messages.
+pub struct Acquired<T> {
+    pub messages: T,
+    pub lock: Duration,
+    pub sequel: Sequel,
+    /// Set if the messages must not be sent yet.
+    pub pending: Option<PendingLocks>,
+}
+
+/// A locked message.
+#[derive(Debug)]
+pub struct Message {
+    pub receipt: Receipt,
+    pub delivery_count: u32,
+    pub record: RecordView,
+}
+
+/// Whole stored batches, and the locked offsets among their records.
+#[derive(Debug, Default)]
+pub struct Batches {
+    pub batches: Vec<Bytes>,
+    pub ranges: Vec<AcquiredRange>,
+}
+
+/// Consecutive locked offsets with the same delivery count.
+#[derive(Debug)]
+pub struct AcquiredRange {
+    pub offsets: Range<u64>,
+    pub delivery_count: u32,
+}
+
+/// What has been read for a worker.
+struct Collected {
+    demand: Demand,
+    offsets: Vec<u64>,
+    bytes: usize,
+    content: Content,
+    /// As of the beginning of the request.
+    compacted_end: u64,
+}
+
+enum Content {
+    /// One for each offset.
+    Records(Vec<RecordView>),
+    /// Each with its end offset. Unless `is_strict`, the last batch is delivered whole.
+    Batches { batches: Vec<(u64, Bytes)>, is_strict: bool },
+}
+
+/// The result of reading one offset.
+enum Read {
+    Collected,
+    /// The offsets from it up to this one have no message.
+    Gap(u64),
+    /// Nothing more can be collected.
+    End,
+}
+
+impl Collected {
+    /// Returns how many more messages from offset `from` on may be collected.
+    fn wanted(&self, from: u64) -> usize {
+        let rest_of_batch = match &self.content {
+            Content::Batches { batches, is_strict: false } => {
+                batches.last().map_or(0, |(end, _)| end.saturating_sub(from))
+            }
+            _ => 0,
+        };
+        let count = self.demand.count_max.saturating_sub(self.offsets.len());
+        count.max(usize::try_from(rest_of_batch).unwrap_or(usize::MAX))
+    }
+
+    async fn read(&mut self, reader: &mut Reader, offset: u64) -> Result<Read, BrokerError> {
+        if self.wanted(offset) == 0 {
+            return Ok(Read::End);
+        }
+        // A Kafka client would acknowledge the offsets that are missing from a compacted batch.
+        if matches!(self.content, Content::Batches { .. })
+            && offset < self.compacted_end
+            && let Some(found) = reader.records(offset).await?
+        {
+            let next = found.records.first().map_or(found.end, offset_of);
+            if next > offset {
+                return Ok(Read::Gap(next));
+            }
+        }
+        let mut fits = |bytes| {
+            self.bytes += bytes;
+            self.offsets.is_empty() || self.bytes <= self.demand.bytes_max
+        };
+        match &mut self.content {
+            Content::Records(records) => {
+                let Some(found) = reader.records(offset).await? else { return Ok(Read::End) };
+                match found.records.first() {
+                    Some(record) if offset_of(record) != offset => {
+                        return Ok(Read::Gap(offset_of(record)));
+                    }
+                    Some(record) if fits(response_bytes(record)) => records.push(record.clone()),
+                    Some(_) => return Ok(Read::End),
+                    None => return Ok(Read::Gap(found.end)),
+                }
+            }
+            Content::Batches { batches, .. } if batches.last().is_some_and(|it| offset < it.0) => {}
+            Content::Batches { batches, .. } => match reader.batch(offset)? {
+                Some((end, Some(batch))) if fits(batch.len()) => batches.push((end, batch)),
+                Some((end, None)) => return Ok(Read::Gap(end)),
+                _ => return Ok(Read::End),
+            },
+        }
+        self.offsets.push(offset);
+        Ok(Read::Collected)
+    }
+}
+
+fn response_bytes(record: &RecordView) -> usize {
+    record.payload_bytes() + RECORD_OVERHEAD_BYTES + HEADER_OVERHEAD_BYTES * record.headers.len()
+}
+
+impl QueuePartition {
+    /// Locks and decodes ready messages, in offset order. It does not wait for any.
+    pub async fn acquire(
+        &self,
+        worker: &Worker,
+        demand: Demand,
+    ) -> Result<Acquired<Vec<Message>>, BrokerError> {
+        let (content, acquired) =
+            self.lock_ready(worker, demand, Content::Records(Vec::new())).await?;
+        let Acquired { messages: deliveries, lock, sequel, pending } = acquired;
+        let mut messages = Vec::with_capacity(deliveries.len());
+        if let Content::Records(records) = content {
+            let mut records = records.into_iter();
+            messages.extend(deliveries.into_iter().filter_map(|Delivery { receipt, count }| {
+                let record = records.find(|record| offset_of(record) == receipt.offset)?;
+                Some(Message { receipt, delivery_count: count, record })
+            }));
+        }
+        Ok(Acquired { messages, lock, sequel, pending })
+    }
+
+    /// Like [`Self::acquire`], but returns the stored batches. Unless `is_strict`, it exceeds
+    /// `count_max` to lock the rest of the last batch.
+    pub async fn acquire_batches(
+        &self,
+        worker: &Worker,
+        demand: Demand,
+        is_strict: bool,
+    ) -> Result<Acquired<Batches>, BrokerError> {
+        let content = Content::Batches { batches: Vec::new(), is_strict };
+        let (content, acquired) = self.lock_ready(worker, demand, content).await?;
+        let Acquired { messages: deliveries, lock, sequel, pending } = acquired;
+        let mut messages = Batches::default();
+        for Delivery { receipt: Receipt { offset, .. }, count } in deliveries {
+            match messages.ranges.last_mut() {
+                Some(last) if (last.offsets.end, last.delivery_count) == (offset, count) => {
+                    last.offsets.end += 1;
+                }
+                _ => {
+                    let offsets = offset..offset + 1;
+                    messages.ranges.push(AcquiredRange { offsets, delivery_count: count });
+                }
+            }
+        }
+        if let (Content::Batches { batches, .. }, false) = (content, messages.ranges.is_empty()) {
+            messages.batches = batches.into_iter().map(|(_, batch)| batch).collect();
+        }
+        Ok(Acquired { messages, lock, sequel, pending })
+    }
+
+    async fn lock_ready(
+        &self,
+        worker: &Worker,
+        demand: Demand,
+        content: Content,
+    ) -> Result<(Content, Acquired<Vec<Delivery>>), BrokerError> {
+        let resources = self.resources().await?;
+        let mut reader = resources.reader.lock().await;
+        reader.set_visibility(self.call(|queue| queue.visibility()).await?);
+        let compacted_end = reader.compacted_end();
+        let mut collected =
+            Collected { demand, offsets: Vec::new(), bytes: 0, content, compacted_end };
+        let sequel = match self.collect(worker, &mut reader, &mut collected).await {
+            Err(BrokerError::OffsetOutOfRange { .. }) => {
+                // Retention has overtaken a message.
+                self.call(Queue::expire_deleted).await?;
+                // The messages so far may be suspects.
+                if collected.offsets.is_empty() { Sequel::More } else { Sequel::Respond }
+            }
+            outcome => outcome?,
+        };
+        if !collected.offsets.is_empty() {
+            self.leader.renew_lease().await?;
+        }
+        let deliver = |queue: &mut Queue| {
+            let messages = queue.deliver(worker, &collected.offsets);
+            let is_storing = !worker.has_stream()
+                && messages.iter().any(|it| queue.is_storing_lock(it.receipt.offset));
+            (messages, queue.definition().settings.lock, is_storing)
+        };
+        let Called { value: (messages, lock, is_storing), awaited_entry } =
+            self.leader.call(self.id, deliver).await?;
+        let pending = is_storing.then(|| {
+            let receipts = messages.iter().map(|delivery| delivery.receipt).collect();
+            PendingLocks { partition: self.clone(), awaited_entry, receipts }
+        });
+        Ok((collected.content, Acquired { messages, lock, sequel, pending }))
+    }
+
+    /// Reads ready messages until the demand is met.
+    async fn collect(
+        &self,
+        worker: &Worker,
+        reader: &mut Reader,
+        collected: &mut Collected,
+    ) -> Result<Sequel, BrokerError> {
+        let give_up_at = self.leader.now().monotonic + GAPS_WAIT_MAX;
+        for _ in 0..STEPS_MAX {
+            let from = collected.offsets.last().map(|last| last + 1);
+            let wanted = collected.wanted(from.unwrap_or(0)).min(STEP_MESSAGES_MAX);
+            let availability = collected.demand.availability;
+            let (offsets, sequel) = match self
+                .call(|it| it.next(worker, availability, from, wanted))
+                .await?
+            {
+                Next::Read(offsets) => (offsets, Sequel::More),
+                Next::ReadSuspects(offsets) => (offsets, Sequel::Respond),
+                Next::ReadAlone(offset) => (vec![offset], Sequel::Drain),
+                Next::Scan(offset) if self.scan(reader, offset).await? => continue,
+                Next::Drain => return Ok(Sequel::Drain),
+                Next::Respond => return Ok(Sequel::Respond),
+                Next::Nothing if from.is_none() && self.pass_gaps(give_up_at).await? => continue,
+                Next::Scan(_) | Next::Nothing => break,
+            };
+            let (mut gaps, mut has_ended) = (Vec::<Range<u64>>::new(), false);
+            for offset in offsets {
+                if has_ended || gaps.last().is_some_and(|gap| offset < gap.end) {
+                    continue;
+                }
+                match collected.read(reader, offset).await? {
+                    Read::Collected => {}
+                    Read::Gap(end) => gaps.push(offset..end),
+                    Read::End => has_ended = true,
+                }
+            }
+            if !gaps.is_empty() {
+                let end = reader.compacted_end();
+                self.call(|it| gaps.into_iter().for_each(|gap| it.skip_gap(gap, end))).await?;
+            }
+            if sequel != Sequel::More && !collected.offsets.is_empty() {
+                return Ok(sequel);
+            }
+            if has_ended {
+                break;
+            }
+        }
+        Ok(Sequel::More)
+    }
+
+    /// Waits for the commit of skipped gaps, so that an empty response does not hide the messages
+    /// after them. Returns false if there are none, or at `give_up_at`.
+    async fn pass_gaps(&self, give_up_at: Duration) -> Result<bool, BrokerError> {
+        let called = self.leader.call(self.id, |queue| queue.awaits_gaps()).await?;
+        let time_left = give_up_at.saturating_sub(self.leader.now().monotonic);
+        let committed = self.leader.wait_for_commit(called.awaited_entry);
+        Ok(called.value && matches!(tokio::time::timeout(time_left, committed).await, Ok(Ok(()))))
+    }
+
+    /// Passes the keys from `offset` on to the machine. Returns false if none can be read yet.
+    async fn scan(&self, reader: &mut Reader, offset: u64) -> Result<bool, BrokerError> {
+        let Some(found) = reader.records(offset).await? else { return Ok(false) };
+        let (records, rest) = found.records.split_at(found.records.len().min(STEP_MESSAGES_MAX));
+        let end = rest.first().map_or(found.end, offset_of);
+        let keys = records.iter().map(|record| (offset_of(record), record.key.as_deref()));
+        let compacted_end = self.leader.handle.compacted_end_offset();
+        self.call(|queue| queue.scanned(offset..end, keys, compacted_end)).await?;
+        Ok(true)
+    }
+}

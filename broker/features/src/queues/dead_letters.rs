@@ -1,0 +1,279 @@
+//! Builds dead letters, and performs the I/O of a queue's relay.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use highwater_proto::batch::{BatchBuilder, BatchError, Compression, RecordView};
+use highwater_proto::dead_letter::{
+    ATTEMPTS, GROUP, LOST, OFFSET, PARTITION, PREFIX, REASON, TOPIC,
+};
+use highwater_proto::v1;
+
+use super::Dependencies;
+use super::leader::Leader;
+use super::letter_log::LetterLog;
+use super::machine::{Definition, Intent, Letter, Queue, RelayResult, RelayStep};
+use super::reader::Reader;
+use crate::cluster::topic_config::TopicConfig;
+use crate::cluster::{GroupId, QueueId, TopicView};
+use crate::error::BrokerError;
+use crate::relay::{self, INTENT_BYTES_MAX, RelaySender, Route};
+
+/// Headers with these prefixes are from an earlier dead-lettering, and are replaced.
+const PREFIXES: [&str; 2] = [PREFIX, "__dlq.errors."];
+/// How much of its key and topic, and of its group and reason, a listed letter shows.
+const LISTED_NAME_BYTES: usize = 256;
+const LISTED_REASON_BYTES: usize = 1 << 10;
+
+/// Where a queue's dead letters come from.
+#[derive(Clone, Copy)]
+pub(super) struct Origin<'a> {
+    pub(super) queue: &'a Definition,
+    pub(super) topic: &'a str,
+    pub(super) partition: u32,
+}
+
+impl Origin<'_> {
+    /// Returns the offset of a dead letter's original, if the letter is from this origin.
+    pub(super) fn original_of(&self, letter: &RecordView) -> Option<u64> {
+        let is_own = header(letter, GROUP)? == self.queue.name
+            && header(letter, TOPIC)? == self.topic
+            && header(letter, PARTITION)?.parse() == Ok(self.partition);
+        header(letter, OFFSET)?.parse().ok().filter(|_| is_own)
+    }
+
+    fn headers(&self, letter: &Letter) -> Vec<(&'static str, String)> {
+        let (offset, deliveries) = (letter.offset.to_string(), letter.deliveries.to_string());
+        let mut headers = vec![
+            (REASON, letter.reason.clone()),
+            (ATTEMPTS, deliveries.clone()),
+            (GROUP, self.queue.name.clone()),
+            (TOPIC, self.topic.to_owned()),
+            (PARTITION, self.partition.to_string()),
+            (OFFSET, offset.clone()),
+        ];
+        if let Some(group) = &self.queue.share_group {
+            // KIP-1191.
+            headers.extend([
+                ("__dlq.errors.topic", self.topic.to_owned()),
+                ("__dlq.errors.partition", self.partition.to_string()),
+                ("__dlq.errors.offset", offset),
+                ("__dlq.errors.group", group.clone()),
+                ("__dlq.errors.delivery.count", deliveries),
+                ("__dlq.errors.message", letter.reason.clone()),
+            ]);
+        }
+        headers
+    }
+
+    /// Builds an intent's batch, with one record for each letter, whether or not its original
+    /// still exists.
+    pub(super) fn batch(
+        &self,
+        route: &Route<u64>,
+        letters: &[(Letter, Option<RecordView>)],
+        now_ms: i64,
+    ) -> Result<Bytes, BatchError> {
+        let mut builder = route.batch_builder(Compression::None);
+        for (letter, original) in letters {
+            let mut added = self.headers(letter);
+            let Some(original) = original else {
+                added.push((LOST, "true".to_owned()));
+                // A compacted topic needs a key.
+                let key = format!("{}/{}/{}", self.topic, self.partition, letter.offset);
+                let (key, headers) = (Some(key.into()), Vec::new());
+                let empty = RecordView {
+                    offset: 0,
+                    timestamp_ms: -1,
+                    key,
+                    value: Some(Bytes::new()),
+                    headers,
+                };
+                push_copy(&mut builder, &empty, &added, now_ms)?;
+                continue;
+            };
+            // A record at the limits of the batch format has no room for more headers.
+            push_copy(&mut builder, original, &added, now_ms)
+                .or_else(|_| push_copy(&mut builder, original, &[], now_ms))?;
+        }
+        builder.build()
+    }
+}
+
+fn header<'a>(record: &'a RecordView, name: &str) -> Option<&'a str> {
+    let (_, value) = record.headers.iter().rfind(|(key, _)| key == name.as_bytes())?;
+    std::str::from_utf8(value.as_deref()?).ok()
+}
+
+/// Describes a queue's or a group's letter in `partition` of its dead-letter topic.
+pub fn describe_letter(partition: u32, letter: &RecordView) -> v1::DeadLetter {
+    let text = |name| header(letter, name).unwrap_or_default();
+    let prefix = |name, bytes| text(name)[..text(name).floor_char_boundary(bytes)].to_owned();
+    let original = text(PARTITION).parse().ok().zip(text(OFFSET).parse().ok());
+    v1::DeadLetter {
+        partition,
+        offset: letter.offset,
+        key: letter.key.as_ref().map(|key| key.iter().copied().take(LISTED_NAME_BYTES).collect()),
+        original_topic: prefix(TOPIC, LISTED_NAME_BYTES),
+        original: original.map(|(partition, offset)| v1::QueueOffset { partition, offset }),
+        group: prefix(GROUP, LISTED_REASON_BYTES),
+        attempts: text(ATTEMPTS).parse().unwrap_or(0),
+        reason: prefix(REASON, LISTED_REASON_BYTES),
+    }
+}
+
+pub(super) fn is_placeholder(letter: &RecordView) -> bool {
+    header(letter, LOST).is_some()
+}
+
+/// Adds a copy of `record`. If `added` is not empty, it replaces the record's dead-letter headers.
+pub(super) fn push_copy(
+    builder: &mut BatchBuilder,
+    record: &RecordView,
+    added: &[(&str, String)],
+    now_ms: i64,
+) -> Result<(), BatchError> {
+    let is_replaced =
+        |key: &str| !added.is_empty() && PREFIXES.iter().any(|it| key.starts_with(it));
+    let own =
+        record.headers.iter().map(|(key, value)| (String::from_utf8_lossy(key), value.as_deref()));
+    let own: Vec<(Cow<'_, str>, _)> = own.filter(|(key, _)| !is_replaced(key)).collect();
+    let own = own.iter().map(|(key, value)| (&**key, *value));
+    let added = added.iter().map(|(key, value)| (*key, Some(value.as_bytes())));
+    let headers: Vec<_> = own.chain(added).collect();
+    // A negative timestamp means that there is none, and may be too far from the batch's others.
+    let timestamp_ms = if record.timestamp_ms < 0 { now_ms } else { record.timestamp_ms };
+    builder.push(timestamp_ms, record.key.as_deref(), record.value.as_deref(), &headers)
+}
+
+/// Returns the partition of `topic` that gets a source partition's dead letters, and its Raft
+/// group. It stays the `current` one, so that redrive finds all letters in one place.
+pub(super) fn target_in(
+    topic: &TopicView,
+    source: u32,
+    current: Option<GroupId>,
+) -> Option<(u32, GroupId)> {
+    let mut targets = (0..).zip(topic.partitions.iter().map(|partition| partition.group));
+    let index = (source as usize).checked_rem(topic.partitions.len())?;
+    targets.clone().find(|(_, group)| Some(*group) == current).or_else(|| targets.nth(index))
+}
+
+/// Returns a future that performs one step of a queue's relay.
+pub(super) fn perform<'a>(
+    leader: &'a Leader,
+    queue: &Queue,
+    step: RelayStep,
+) -> impl Future<Output = RelayResult> + use<'a> {
+    let (id, definition, route) = (queue.id(), queue.definition().clone(), queue.relay_route());
+    async move {
+        let reader = leader.new_reader();
+        let result = match step {
+            RelayStep::Prepare(offsets) => {
+                prepare(leader, id, &definition, reader, route, offsets).await
+            }
+            RelayStep::Send { target, metadata_index, route, letters } => {
+                let view = leader.deps().node.shared_view();
+                if view.metadata_index >= metadata_index && view.topics.locate(target).is_none() {
+                    return RelayResult::TargetDeleted;
+                }
+                send(leader, &definition, reader, target, &route, letters).await
+            }
+        };
+        result.unwrap_or_else(|error| {
+            tracing::debug!(queue = definition.name, %error, "cannot copy dead letters; will retry");
+            RelayResult::Failed
+        })
+    }
+}
+
+/// Checks permissions and the dead-letter topic's rules, which the relay does not apply.
+async fn prepare(
+    leader: &Leader,
+    id: QueueId,
+    queue: &Definition,
+    mut reader: Reader,
+    route: Option<(GroupId, i64)>,
+    candidates: Vec<u64>,
+) -> Result<RelayResult, BrokerError> {
+    let (node, name) = (&leader.deps().node, &queue.settings.dead_letter_topic);
+    if node.may_enforce_access() {
+        node.confirm_metadata().await?;
+    }
+    let view = node.shared_member_view()?;
+    let latest = view.queues.get(&queue.name).filter(|it| it.id == id);
+    let Some(latest) = latest.filter(|it| it.settings.dead_letter_topic == *name) else {
+        // The driver has not applied a change to the queue yet.
+        return Ok(RelayResult::Failed);
+    };
+    if let Err(denied) = latest.dead_letter_flow().authorize(&view.access) {
+        let (why, count) = (denied.to_string(), candidates.len());
+        tracing::warn!(
+            queue = queue.name,
+            why,
+            count,
+            "failed messages are stuck, not dead-lettered"
+        );
+        leader.deps().metrics.denied(denied.right.name());
+        return Ok(RelayResult::Denied { offsets: candidates, why });
+    }
+    let current = leader.call(latest.id, |queue| queue.letter_group()).await?.value;
+    let found = view.topics.get(name.as_str());
+    let target = found.and_then(|topic| target_in(topic, leader.partition, current));
+    let Some((topic, (_, target))) = found.zip(target) else {
+        let why = |offset| (offset, format!("topic '{name}' does not exist"));
+        let rejected = candidates.into_iter().map(why).collect();
+        return Ok(RelayResult::Prepared { intent: None, rejected });
+    };
+    if current != Some(target) {
+        let Some(log) = LetterLog::open(leader.deps(), target).await? else {
+            return Ok(RelayResult::Failed);
+        };
+        leader.call(latest.id, |queue| queue.begin_letters(target, Some(log.offsets.end))).await?;
+    }
+    let config = TopicConfig::read(&topic.config);
+    let (mut offsets, mut rejected, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for offset in candidates {
+        let record = reader.record(offset).await?;
+        let size = record.as_ref().map_or(0, |it| it.payload_bytes() + 10 * it.headers.len());
+        match record {
+            Some(record) if record.payload_bytes() > config.record_bytes_max as usize => {
+                rejected.push((offset, format!("it exceeds max.message.bytes of topic '{name}'")));
+            }
+            Some(record) if config.compact && record.key.is_none() => {
+                rejected.push((offset, format!("the compacted topic '{name}' needs a key")));
+            }
+            _ if !offsets.is_empty() && bytes + size > INTENT_BYTES_MAX => break,
+            _ => {
+                bytes += size;
+                offsets.push(offset);
+            }
+        }
+    }
+    let producer_id = match route.filter(|(current, _)| *current == target) {
+        Some((_, producer_id)) => producer_id,
+        None if offsets.is_empty() => return Ok(RelayResult::Prepared { intent: None, rejected }),
+        None => relay::allocate_queue_producer_id(node, id).await?,
+    };
+    let intent = Intent { target, metadata_index: view.metadata_index, producer_id, offsets };
+    Ok(RelayResult::Prepared { intent: Some(intent), rejected })
+}
+
+async fn send(
+    leader: &Leader,
+    queue: &Definition,
+    mut reader: Reader,
+    target: GroupId,
+    route: &Route<u64>,
+    letters: Vec<Letter>,
+) -> Result<RelayResult, BrokerError> {
+    let Dependencies { node, calls, clock, metrics, .. } = leader.deps();
+    let mut with_originals = Vec::with_capacity(letters.len());
+    for letter in letters {
+        let original = reader.record(letter.offset).await?;
+        with_originals.push((letter, original));
+    }
+    let origin = Origin { queue, topic: &leader.topic, partition: leader.partition };
+    let batch = origin.batch(route, &with_originals, clock.wall_ms())?;
+    let sender = RelaySender::new(node.clone(), calls.clone(), metrics.clone());
+    Ok(RelayResult::Sent(sender.send(target, batch).await))
+}

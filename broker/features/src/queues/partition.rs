@@ -1,0 +1,168 @@
+//! The handle through which `service/` reaches one queue in one partition on its leader.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use highwater_proto::v1;
+
+use super::leader::{Called, Leader, Resources};
+use super::machine::{Action, Outcome, Queue, Settlement, Worker};
+use crate::cluster::QueueId;
+use crate::error::BrokerError;
+
+/// A listed message shows at most this much of its key.
+const KEY_BYTES_MAX: usize = 256;
+/// The longest that a report waits for earlier changes to commit.
+const REPORT_WAIT_MAX: Duration = Duration::from_millis(250);
+
+/// A queue in one partition, during one leader epoch. Cheap to clone.
+///
+/// Every method first waits until the partition has started the queue. A method whose future is
+/// dropped has either taken effect or not.
+#[derive(Clone)]
+pub struct QueuePartition {
+    pub(super) leader: Arc<Leader>,
+    pub(super) id: QueueId,
+    /// The metadata that the caller has seen.
+    pub(super) metadata_index: u64,
+}
+
+impl QueuePartition {
+    /// Waits for the settings that the caller has seen, so that an update applies to its next request.
+    pub(super) async fn resources(&self) -> Result<Arc<Resources>, BrokerError> {
+        self.leader.wait_until_started(self.id, self.metadata_index).await
+    }
+
+    pub(super) async fn call<T>(
+        &self,
+        call: impl FnOnce(&mut Queue) -> T,
+    ) -> Result<T, BrokerError> {
+        Ok(self.leader.call(self.id, call).await?.value)
+    }
+
+    /// Calls the queue, and returns once all changes up to the call are committed.
+    pub(super) async fn commit<T>(
+        &self,
+        call: impl FnOnce(&mut Queue) -> T,
+    ) -> Result<T, BrokerError> {
+        let Called { value, awaited_entry } = self.leader.call(self.id, call).await?;
+        self.leader.wait_for_commit(awaited_entry).await?;
+        self.leader.renew_lease().await?;
+        Ok(value)
+    }
+
+    /// Waits until the queue's starting offset is committed.
+    pub async fn started(&self) -> Result<(), BrokerError> {
+        self.resources().await.map(drop)
+    }
+
+    /// Applies the actions before it returns, unless the queue is still starting. The future has one
+    /// outcome for each receipt, and completes once they are committed and the locks confirmed.
+    pub fn settle(
+        &self,
+        worker: &Worker,
+        settlements: Vec<Settlement>,
+    ) -> BoxFuture<'static, Result<Vec<Outcome>, BrokerError>> {
+        let only_extends = settlements.iter().all(|it| matches!(it.action, Action::Extend));
+        let worker = worker.clone();
+        let settled = self.submit(only_extends && worker.has_stream(), move |queue| {
+            (queue.late_acknowledgements(&settlements), queue.settle(&worker, &settlements))
+        });
+        let partition = self.clone();
+        Box::pin(async move {
+            let (late, mut outcomes) = settled.await?;
+            if !late.is_empty() {
+                Box::pin(partition.close_acknowledged(late, &mut outcomes)).await?;
+            }
+            Ok(outcomes)
+        })
+    }
+
+    /// Like [`Self::settle`], for a share group's member. The result is false, and nothing has
+    /// changed, if the member does not hold all of the offsets.
+    pub fn settle_ranges(
+        &self,
+        worker: &Worker,
+        ranges: Vec<(Range<u64>, Action)>,
+    ) -> BoxFuture<'static, Result<bool, BrokerError>> {
+        let worker = worker.clone();
+        self.submit(false, move |queue| queue.settle_ranges(&worker, &ranges))
+    }
+
+    fn submit<T: Send + 'static>(
+        &self,
+        stores_nothing: bool,
+        call: impl FnOnce(&mut Queue) -> T + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, BrokerError>> {
+        let (Self { leader, id, .. }, attempt) =
+            (self.clone(), self.leader.try_call(self.id, call));
+        Box::pin(async move {
+            let Called { value, awaited_entry } = match attempt? {
+                Ok(called) => called,
+                Err(call) => leader.call(id, call).await?,
+            };
+            if !stores_nothing {
+                leader.wait_for_commit(awaited_entry).await?;
+            }
+            leader.renew_lease().await?;
+            Ok(value)
+        })
+    }
+
+    /// Reads the queue's state, after the changes that precede the call if they commit in time.
+    async fn report<T>(&self, read: impl FnOnce(&mut Queue) -> T) -> Result<T, BrokerError> {
+        let entry = self.leader.call(self.id, |queue| queue.expire_deleted()).await?.awaited_entry;
+        _ = tokio::time::timeout(REPORT_WAIT_MAX, self.leader.wait_for_commit(entry)).await;
+        self.call(read).await
+    }
+
+    /// Describes the queue, and the workers that hold locks. `with_details` adds the timestamp of
+    /// the oldest unfinished message.
+    pub async fn describe(
+        &self,
+        with_details: bool,
+    ) -> Result<(v1::QueuePartition, Vec<v1::QueueWorker>), BrokerError> {
+        let has_streams = self.resources().await?.readiness.receiver_count() > 0;
+        let (mut described, workers) =
+            self.report(|queue| (queue.describe(has_streams), queue.workers())).await?;
+        described.partition = self.leader.partition;
+        if with_details {
+            let oldest = described.first_unfinished_offset.cast_unsigned();
+            let record = self.leader.new_reader().record(oldest).await?;
+            described.oldest_timestamp_ms = record.map(|record| record.timestamp_ms);
+        }
+        Ok((described, workers))
+    }
+
+    /// Returns which messages are finished.
+    pub async fn progress(&self) -> Result<v1::QueueProgress, BrokerError> {
+        self.report(|queue| queue.progress()).await
+    }
+
+    /// Lists the messages after offset `after` that are locked or have failed. If `states` is not
+    /// empty, it selects among them.
+    pub async fn unfinished(
+        &self,
+        states: &[v1::QueueMessageState],
+        after: Option<u64>,
+        count_max: usize,
+    ) -> Result<Vec<v1::UnfinishedMessage>, BrokerError> {
+        let from = after.map_or(0, |after| after.saturating_add(1));
+        let mut messages = self.report(|queue| queue.unfinished(states, from, count_max)).await?;
+        let mut reader = self.leader.new_reader();
+        for message in &mut messages {
+            message.partition = self.leader.partition;
+            if let Some(record) = reader.record(message.offset.cast_unsigned()).await? {
+                // A copy, so that the response does not keep the whole batch in memory.
+                let prefix =
+                    |key: Bytes| Bytes::copy_from_slice(&key[..key.len().min(KEY_BYTES_MAX)]);
+                message.key = record.key.map(prefix);
+                message.timestamp_ms = Some(record.timestamp_ms);
+            }
+        }
+        Ok(messages)
+    }
+}

@@ -1,0 +1,167 @@
+//! Reaches the leader of `__schemas` on any node, and serves its requests on that node.
+
+use std::time::Duration;
+
+use highwater_proto::batch::BatchView;
+use highwater_proto::internal::call_schema_registry_request::Request;
+use highwater_proto::internal::{
+    CallSchemaRegistryRequest, CallSchemaRegistryResponse as Response, FollowSchemas,
+};
+
+use super::errors::not_permitted;
+use super::{SCHEMAS_TOPIC, Schemas};
+use crate::cluster::peer::PeerError;
+use crate::coordinator::{self, Location, StoredRecord};
+use crate::error::{BrokerError, SchemaErrorKind};
+use crate::replica::{PartitionHandle, Source};
+
+/// How long a request is retried before the client gets a retriable error.
+pub(super) const RETRY_MAX: Duration = Duration::from_secs(10);
+/// How long to wait for one leader, which may have stalled and been replaced.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The size of one response to `follow`.
+const FOLLOW_BYTES: u64 = 1 << 20;
+
+/// The retries of one request.
+pub(super) struct Retries {
+    pacing: coordinator::Retries,
+    /// Whether the leader went away during an attempt, which it may have stored.
+    pub(super) was_interrupted: bool,
+}
+
+impl Retries {
+    /// Waits before the next attempt. Returns `error` if it is final, or if time has run out.
+    pub(super) async fn back_off(&mut self, error: BrokerError) -> Result<(), BrokerError> {
+        let error = match error {
+            BrokerError::NotCoordinator { .. } => {
+                self.was_interrupted = true;
+                unavailable(&"its leader did not respond")
+            }
+            BrokerError::NotReady { .. } => error,
+            _ => return Err(error),
+        };
+        if self.pacing.back_off().await { Ok(()) } else { Err(error) }
+    }
+}
+
+impl Schemas {
+    pub(super) fn retries(&self) -> Retries {
+        let pacing = self.coordinators.retries(self.clock.monotonic() + RETRY_MAX);
+        Retries { pacing, was_interrupted: false }
+    }
+
+    /// Sends a write to the leader, and retries while the leader changes.
+    pub(super) async fn write(
+        &self,
+        request: Request,
+        retries: &mut Retries,
+    ) -> Result<Response, BrokerError> {
+        // The first write creates the topic.
+        self.coordinators.partition_for("").await?;
+        loop {
+            let error = match self.call_leader(request.clone()).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            match retries.back_off(error).await {
+                Ok(()) => {}
+                Err(BrokerError::NotReady { .. }) if retries.was_interrupted => {
+                    let why = "the schema registry's leader did not confirm the request in time";
+                    return Err(BrokerError::OutcomeUnknown { why });
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Makes one attempt. It fails with `NotReady` if it had no effect, and with `NotCoordinator`
+    /// if that is unknown.
+    pub(super) async fn call_leader(&self, request: Request) -> Result<Response, BrokerError> {
+        let call = CallSchemaRegistryRequest { request: Some(request) };
+        let attempt = async {
+            match self.coordinators.locate(0).map_err(|error| unavailable(&error))? {
+                Location::Local => self.serve(call).await,
+                Location::Remote(address) => {
+                    self.calls.call_schema_registry(&address, call).await.map_err(from_peer)
+                }
+            }
+        };
+        let timed_out = Err(BrokerError::NotCoordinator { leader: None });
+        tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await.unwrap_or(timed_out)
+    }
+
+    /// Serves an authorized request on the leader.
+    pub async fn serve(&self, call: CallSchemaRegistryRequest) -> Result<Response, BrokerError> {
+        match call.request {
+            None => Err(BrokerError::InvalidArgument {
+                field: "request".to_owned(),
+                why: "is missing, or unknown to this broker version".to_owned(),
+            }),
+            Some(Request::Follow(follow)) => {
+                self.serve_follow(follow).await.map_err(|error| unavailable(&error))
+            }
+            Some(Request::Register(_) | Request::Reserve(_)) if self.node.is_disk_full() => {
+                Err(BrokerError::DiskFull)
+            }
+            Some(request) => {
+                let queue = self.coordinators.queue(0).map_err(|error| unavailable(&error))?;
+                coordinator::call(&queue, |caller| (request, caller)).await
+            }
+        }
+    }
+
+    async fn serve_follow(&self, follow: FollowSchemas) -> Result<Response, BrokerError> {
+        let FollowSchemas { offset, wait_ms } = follow;
+        let partition = self.coordinators.leader_replica(0)?;
+        if wait_ms == 0 {
+            let end_offset = partition.read_index().await?.high_watermark;
+            return read_records(&partition, offset, end_offset);
+        }
+        let readable = partition.wait_readable(offset, Source::Leader);
+        let wait = Duration::from_millis(wait_ms.into());
+        tokio::time::timeout(wait, readable).await.unwrap_or(Ok(()))?;
+        read_records(&partition, offset, partition.high_watermark())
+    }
+}
+
+/// Returns the next committed records from `offset`, of a log that ends at `end_offset` or later.
+pub(super) fn read_records(
+    partition: &PartitionHandle,
+    offset: u64,
+    end_offset: u64,
+) -> Result<Response, BrokerError> {
+    let mut response = Response { end_offset, next_offset: offset, ..Response::default() };
+    if offset < end_offset {
+        let from = offset.max(partition.log_start_offset());
+        let stored = partition.read(from, FOLLOW_BYTES, Source::Leader)?;
+        response.next_offset = stored.next_offset;
+        for entry in stored.entries {
+            for record in BatchView::parse(entry.payload)?.records()? {
+                response.records.push(StoredRecord::from(record?).into());
+            }
+        }
+    }
+    Ok(response)
+}
+
+pub(super) fn unavailable(cause: &impl std::fmt::Display) -> BrokerError {
+    let why = format!("the schema registry (topic {SCHEMAS_TOPIC}) is not available: {cause}");
+    BrokerError::NotReady { why }
+}
+
+fn from_peer(error: PeerError) -> BrokerError {
+    let PeerError::Refused { reason, message, .. } = error else {
+        return BrokerError::NotCoordinator { leader: None };
+    };
+    match (SchemaErrorKind::from_reason(&reason), &*reason) {
+        (Some(kind), _) => kind.error(message),
+        (None, "NOT_COORDINATOR") => BrokerError::NotCoordinator { leader: None },
+        // This node has validated the request, so only its kind can be unknown.
+        (None, "INVALID_ARGUMENT") => {
+            not_permitted("the registry's leader is too old for this request; upgrade all nodes")
+        }
+        (None, "DISK_FULL") => BrokerError::DiskFull,
+        (None, "NOT_READY") => unavailable(&"its leader is changing or not ready"),
+        (None, _) => unavailable(&message),
+    }
+}

@@ -1,0 +1,180 @@
+//! The requests that this node answers from its own copy.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use highwater_proto::schema::SchemaKey;
+use highwater_proto::v1;
+use highwater_proto::v1::schema_service_get_schema_request::Key;
+use highwater_schemas::Schema;
+
+use super::errors::{check_subject, unknown_schema};
+use super::local::parse_guid;
+use super::queries::IsVisible;
+use super::registry::Registry;
+use super::{Schemas, ids};
+use crate::error::BrokerError;
+
+impl Schemas {
+    /// Whether, in this node's copy, a version of `subject` has the schema. It may be soft-deleted.
+    pub fn is_in_subject(&self, key: SchemaKey, subject: &str) -> bool {
+        let registry = self.local.registry.read();
+        let id = registry.id_for(key);
+        registry.versions(subject).iter().rev().any(|version| Some(version.id) == id)
+    }
+
+    /// Returns the subjects that have the schema in this node's copy.
+    pub fn subjects_with(&self, key: SchemaKey) -> Vec<Arc<str>> {
+        let registry = self.local.registry.read();
+        let versions = registry.find(key).into_iter().flat_map(|(_, entry)| &entry.versions);
+        let mut subjects: Vec<_> = versions.map(|(subject, _)| Arc::clone(subject)).collect();
+        subjects.dedup();
+        subjects
+    }
+
+    /// Returns the schema's ID, if this node's copy has the schema.
+    pub fn id_of(&self, key: SchemaKey) -> Option<i32> {
+        self.local.registry.read().find(key).map(|(id, _)| id)
+    }
+
+    pub async fn used_ids(
+        &self,
+        after: i32,
+    ) -> Result<v1::SchemaIdServiceListResponse, BrokerError> {
+        self.catch_up().await?;
+        Ok(ids::list(&self.local.registry.read(), after))
+    }
+
+    /// Catches up unless this node knows the schema, which can never change.
+    async fn catch_up_for(&self, key: SchemaKey) -> Result<(), BrokerError> {
+        if self.id_of(key).is_some() { Ok(()) } else { self.catch_up().await }
+    }
+
+    /// Returns a parsed schema, or `None` if no version has it.
+    pub async fn parsed(&self, key: SchemaKey) -> Result<Option<Arc<Schema>>, BrokerError> {
+        self.catch_up_for(key).await?;
+        let digest = self.local.registry.read().find(key).map(|(_, entry)| entry.digest);
+        match digest.map(|digest| self.local.parsed.cached(digest)) {
+            None => Ok(None),
+            Some(Some(cached)) => Ok(Some(cached)),
+            Some(None) => self.parse(move |local| local.parsed.get(&local.registry, key)).await,
+        }
+    }
+
+    /// Returns a version that has a schema: one in a visible subject, if there is any.
+    pub async fn get_schema(
+        &self,
+        request: v1::SchemaServiceGetSchemaRequest,
+        is_visible: IsVisible<'_>,
+    ) -> Result<v1::SchemaVersion, BrokerError> {
+        let key = match request.key {
+            Some(Key::Id(id)) => SchemaKey::Id(id),
+            Some(Key::Guid(guid)) => SchemaKey::Guid(parse_guid(&guid)?),
+            None => {
+                let why = "is missing: give the schema's ID or GUID".to_owned();
+                return Err(BrokerError::InvalidArgument { field: "key".to_owned(), why });
+            }
+        };
+        let query = || self.local.registry.read().version_with(key, is_visible);
+        let version = match query() {
+            Ok(version) if is_visible(&version.subject) => version,
+            // Another node may just have added the schema, or added it to the caller's subject.
+            _ => self.catch_up().await.and_then(|()| query())?,
+        };
+        self.format(version, request.serialized).await
+    }
+
+    pub async fn get_version(
+        &self,
+        request: v1::SchemaServiceGetVersionRequest,
+    ) -> Result<v1::SchemaVersion, BrokerError> {
+        let subject = &request.subject;
+        check_subject(subject)?;
+        let version = self.query(|registry| {
+            let version = registry.resolve(subject, request.version, request.include_deleted)?;
+            Ok(registry.describe(subject, version, true))
+        });
+        self.format(version.await?, request.serialized).await
+    }
+
+    pub async fn lookup(
+        &self,
+        request: v1::SchemaServiceLookupRequest,
+    ) -> Result<v1::SchemaVersion, BrokerError> {
+        check_subject(&request.subject)?;
+        let request = Arc::new(request);
+        let version = self.read(|| {
+            let request = Arc::clone(&request);
+            self.parse(move |local| local.lookup(&request))
+        });
+        self.format(version.await?, request.serialized).await
+    }
+
+    pub async fn check(
+        &self,
+        request: v1::SchemaServiceCheckRequest,
+    ) -> Result<v1::SchemaServiceCheckResponse, BrokerError> {
+        check_subject(&request.subject)?;
+        // A deployment may depend on the verdict, so the last known state is not good enough.
+        self.catch_up().await?;
+        self.parse(move |local| local.check(&request)).await
+    }
+
+    pub async fn list_subjects(
+        &self,
+        request: &v1::SchemaServiceListSubjectsRequest,
+        is_visible: IsVisible<'_>,
+    ) -> Result<v1::SchemaServiceListSubjectsResponse, BrokerError> {
+        self.query(|registry| Ok(registry.list_subjects(request, is_visible))).await
+    }
+
+    pub async fn list_versions(
+        &self,
+        request: &v1::SchemaServiceListVersionsRequest,
+        is_visible: IsVisible<'_>,
+    ) -> Result<v1::SchemaServiceListVersionsResponse, BrokerError> {
+        self.query(|registry| registry.list_versions(request, is_visible)).await
+    }
+
+    /// An empty subject means the whole registry.
+    pub async fn settings(
+        &self,
+        subject: &str,
+    ) -> Result<v1::SchemaServiceGetSettingsResponse, BrokerError> {
+        if !subject.is_empty() {
+            check_subject(subject)?;
+        }
+        self.query(|registry| {
+            let (own, effective) =
+                (registry.own_settings(subject), registry.effective_settings(subject));
+            Ok(v1::SchemaServiceGetSettingsResponse { own: Some(own), effective: Some(effective) })
+        })
+        .await
+    }
+
+    pub(super) async fn query<T>(
+        &self,
+        query: impl Fn(&Registry) -> Result<T, BrokerError>,
+    ) -> Result<T, BrokerError> {
+        self.read(|| ready(query(&self.local.registry.read()))).await
+    }
+
+    /// Replaces a Protobuf schema's text with its descriptor, if the request asked for that.
+    async fn format(
+        &self,
+        mut version: v1::SchemaVersion,
+        serialized: bool,
+    ) -> Result<v1::SchemaVersion, BrokerError> {
+        if let Some(definition) = &mut version.definition
+            && serialized
+            && definition.r#type() == v1::SchemaType::Protobuf
+        {
+            let key = SchemaKey::Id(version.id);
+            let descriptor = self.parse(move |local| {
+                Ok(local.parsed.get(&local.registry, key)?.and_then(|it| it.serialized()))
+            });
+            definition.text = descriptor.await?.ok_or_else(|| unknown_schema(key))?;
+        }
+        Ok(version)
+    }
+}

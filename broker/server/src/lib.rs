@@ -1,0 +1,25 @@
+//! The broker's server: configuration, listeners, protocols, and the service that they call.
+//!
+//! An internal crate, without a stable API: depend on `highwater-broker` instead.
+
+mod broker;
+pub mod config;
+mod http;
+mod kafka;
+mod net;
+#[cfg(test)]
+mod node_tests;
+mod rpc;
+mod service;
+pub mod service_manager;
+mod traces;
+mod web;
+
+use highwater_broker_core::{
+    access, budget, cluster, env, error, fingerprint, internal_topics, join, metrics, replica, time,
+};
+use highwater_broker_features::{groups, queues, schedules, schemas, transactions};
+
+pub use broker::{Broker, BrokerOptions};
+pub use net::certificate_warnings;
+pub use service::{AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, FaultHook, FaultPoint};

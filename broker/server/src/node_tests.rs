@@ -1,0 +1,80 @@
+//! Tests of a node's internals that need a whole broker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_proto::internal::DeleteTopic;
+use highwater_proto::internal::metadata_command::Command;
+use parking_lot::Mutex;
+
+use crate::cluster::{METADATA_GROUP, Node, command};
+use crate::config::Config;
+use crate::env::{Clock, SystemClock};
+use crate::{Broker, BrokerOptions};
+
+#[derive(Debug, Default)]
+struct OffsetClock {
+    system: SystemClock,
+    offset: Mutex<Duration>,
+}
+
+impl Clock for OffsetClock {
+    fn monotonic(&self) -> Duration {
+        self.system.monotonic() + *self.offset.lock()
+    }
+
+    fn wall_ms(&self) -> i64 {
+        self.system.wall_ms()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tombstone_expires_after_data_removal_and_minimum_age() {
+    let dir = tempfile::tempdir().unwrap();
+    let clock = Arc::new(OffsetClock::default());
+    let options = BrokerOptions { clock: clock.clone(), ..BrokerOptions::default() };
+    let broker = Broker::start_with(Config::in_process(dir.path()), options).await.unwrap();
+    broker.wait_ready().await;
+    let node = broker.node();
+    let topic = node.create_topic("orders", 2, 1, Default::default()).await.unwrap();
+    let delete = DeleteTopic { name: topic.name.clone(), id: topic.id.clone() };
+    node.propose_metadata(command(Command::DeleteTopic(delete))).await.unwrap();
+    assert_eq!(node.tombstone_count(), 1);
+    // Expiry takes two polls: the first only records the tombstone.
+    tokio::time::sleep(Node::TOMBSTONE_POLL_INTERVAL + Duration::from_secs(1)).await;
+    assert_eq!(node.tombstone_count(), 1, "it is not an hour old");
+    *clock.offset.lock() += Node::TOMBSTONE_AGE_MIN;
+    let expired = async {
+        while node.tombstone_count() > 0 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), expired).await.expect("the tombstone expires");
+    let groups = node.raft_groups_on_disk().unwrap();
+    assert_eq!(groups, [METADATA_GROUP], "the topic's data is removed");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn view_is_copied_only_for_subscribers() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(Config::in_process(dir.path())).await.unwrap();
+    broker.wait_ready().await;
+    let node = broker.node();
+    let create = async |name| node.create_topic(name, 1, 1, Default::default()).await.unwrap();
+
+    let orders = create("orders").await;
+    assert!(node.last_published_copy().topics.is_empty());
+    assert!(node.member_view().unwrap().leaders.contains_key(&orders.partitions[0].group));
+
+    let mut views = node.watch_view();
+    assert!(
+        views.borrow().topics.keys().eq(["orders"]),
+        "includes changes made before subscribing"
+    );
+    let bills = create("bills").await;
+    assert!(views.has_changed().unwrap());
+    assert!(views.borrow_and_update().topics.keys().eq(["bills", "orders"]));
+    assert!(views.borrow().leaders.contains_key(&bills.partitions[0].group));
+    broker.stop().await;
+}

@@ -75,7 +75,6 @@ pub mod error {
 /// The Prometheus metrics of one broker. Each `Broker` has its own registry, and passes in
 /// per-partition values at scrape time.
 pub mod metrics {
-    #[expect(deprecated, reason = "former names stay available")]
     pub use highwater_broker_core::metrics::{
         GaugeGuard, GroupGauges, GroupLag, Metrics, PLAIN_TYPE, ReplicaFigures, SERIES_MAX,
         ScrapeFigures, TopicTraffic, plain,
@@ -109,7 +108,6 @@ pub mod replica {
     /// The handle through which upper layers append to a replica and read its committed records. Reads
     /// never enter the core.
     pub mod handle {
-        #[expect(deprecated, reason = "former names stay available")]
         pub use highwater_broker_core::replica::handle::{
             AppendTicket, PartitionHandle, PartitionStatus, Source,
         };

@@ -242,7 +242,7 @@ fn broker_layers(file: &File) -> Vec<String> {
         let copies =
             [".view()", ".member_view()", ".watch_view()"].map(|call| code(line).contains(call));
         // A replica has a view of its own, and cannot reach the node's.
-        let may_copy = ["main.rs", "node_tests.rs", "cluster/copied_view.rs"].contains(&path)
+        let may_copy = ["main.rs", "node_tests.rs", "cluster/view/copied_view.rs"].contains(&path)
             || path.starts_with("replica/");
         forbid(
             copies.contains(&true) && !may_copy,

@@ -12,9 +12,9 @@ use litemap::LiteMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::fences::Fences;
 use super::metadata::Metadata;
 use super::out_of_service::OutOfService;
+use super::recovery::fences::Fences;
 use super::{GroupId, NodeId};
 use crate::env::Clock;
 use crate::locks::{Rank, RankedLock};

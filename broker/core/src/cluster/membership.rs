@@ -3,6 +3,16 @@
 //!
 //! `bootstrap`, `joining` and `search` do the communication with other nodes.
 
+pub(super) mod bootstrap;
+pub(super) mod controller;
+pub(super) mod finalization;
+pub(super) mod identity;
+pub(super) mod joined;
+pub(super) mod joining;
+pub(super) mod majority;
+pub(super) mod quorum;
+pub(super) mod rollback_timer;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,8 +22,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::NodeId;
-use super::bootstrap::Bootstrapper;
-use super::joined::JoinRecord;
+use super::membership::bootstrap::Bootstrapper;
+use super::membership::joined::JoinRecord;
 
 /// This node's identity and membership state.
 pub(super) struct Membership {

@@ -4,7 +4,9 @@
 //! proposed.
 
 mod checks;
+pub(super) mod epoch_floors;
 mod group_configs;
+pub(super) mod log_history;
 mod nodes;
 mod queues;
 mod recovery;
@@ -26,14 +28,14 @@ use litemap::LiteMap;
 use prost::Message;
 use tokio::sync::watch;
 
-use super::epoch_floors::EpochFloors;
-use super::group_config::GroupConfig;
-use super::log_history::{LOG_HISTORY_LEVEL, LogHistory};
-use super::queues::QueueCatalog;
+use super::metadata::epoch_floors::EpochFloors;
+use super::metadata::log_history::{LOG_HISTORY_LEVEL, LogHistory};
+use super::placement::throttle::ReplicationRates;
 use super::registry::Registry;
-use super::throttle::ReplicationRates;
+use super::settings::group_config::GroupConfig;
 use super::topic_config;
-use super::topics::Topics;
+use super::view::queues::QueueCatalog;
+use super::view::topics::Topics;
 use super::view::{PartitionView, TopicView};
 use super::{GroupId, NodeId, ReplicaId};
 use crate::access::Access;

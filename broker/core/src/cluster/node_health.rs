@@ -8,7 +8,7 @@ use std::time::Duration;
 use highwater_proto::internal::{GetFoundingStateRequest, GetMembersRequest, GetMembersResponse};
 
 use super::NodeId;
-use super::majority::GET_MEMBERS_LEVEL;
+use super::membership::majority::GET_MEMBERS_LEVEL;
 use super::node::Node;
 use crate::join::join_all;
 

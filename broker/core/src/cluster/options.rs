@@ -7,8 +7,8 @@ use std::sync::Arc;
 use highwater_storage::{Disk, StorageError};
 
 use super::NodeId;
-use super::confirmation_state::ConfirmationPolicy;
 use super::peer::{PeerCalls, PeerStreams};
+use super::view::confirmation_state::ConfirmationPolicy;
 use crate::env::{Clock, Tasks};
 use crate::error::data_dir_advice;
 use crate::metrics::Metrics;

@@ -1,6 +1,12 @@
 //! Tracks each peer's liveness, boot counter and feature level. Peer addresses are in the
 //! `addresses` module.
 
+pub(super) mod addresses;
+pub(super) mod foreign_clusters;
+pub(super) mod in_sync;
+pub(super) mod leadership;
+pub(super) mod search;
+
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;

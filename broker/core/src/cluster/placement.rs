@@ -3,12 +3,18 @@
 //! Placement prefers live nodes and distinct racks, then balances replicas and leaders. It runs on
 //! the proposing node and moves no data.
 
+pub(super) mod balance;
+pub(super) mod desired_replicas;
+pub(super) mod reassignment;
+pub(super) mod replication;
+pub(super) mod throttle;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use litemap::LiteMap;
 
 use super::NodeId;
-use super::topics::Topics;
+use super::view::topics::Topics;
 
 mod even;
 #[cfg(test)]

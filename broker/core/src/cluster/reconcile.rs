@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::metadata::Metadata;
 use super::node::Node;
-use super::partition_settings::partition_settings;
+use super::settings::partition_settings::partition_settings;
 use super::view::{PartitionView, TopicView};
 use super::{GroupId, METADATA_GROUP, ReplicaId};
 use crate::open_files;

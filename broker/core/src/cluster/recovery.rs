@@ -3,7 +3,12 @@
 //! Recovery is rejected while the group could still elect a leader. Its steps are ordered so that a
 //! crash after any of them is safe.
 
+pub(super) mod fences;
+pub(super) mod fencing;
 mod metadata;
+pub(super) mod pull;
+pub(super) mod repair;
+pub(super) mod replacement;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,11 +18,11 @@ use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{Fence, GetCopiesRequest, ReassignPartition, RecoverGroupRequest};
 use highwater_proto::v1;
 
-use super::commands::command;
-use super::desired_replicas;
-use super::majority::format_list;
+use super::membership::majority::format_list;
 use super::node::Node;
 use super::out_of_service::OutOfService;
+use super::placement::desired_replicas;
+use super::proposals::commands::command;
 use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;

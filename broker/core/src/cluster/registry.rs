@@ -2,6 +2,9 @@
 //!
 //! An instance stays until a command removes it. `leases` tracks expiry on the leader.
 
+pub(super) mod instances;
+pub(super) mod leases;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,7 +13,7 @@ use highwater_proto::v1::ServiceInstance;
 use litemap::LiteMap;
 use prost::Message;
 
-use super::names;
+use super::settings::names;
 use crate::error::BrokerError;
 
 /// Maximum number of instances. Like [`BYTES_MAX`], it affects the state machine, so changing it

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use highwater_proto::internal::GroupMembers;
 
-use super::majority::MemberReports;
+use super::membership::majority::MemberReports;
 use super::metadata::Metadata;
 use super::node::Node;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};

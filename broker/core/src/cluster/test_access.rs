@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use highwater_storage::StorageError;
 
-use super::{ClusterView, GroupId, Node, tombstones};
+use super::proposals::tombstones;
+use super::{ClusterView, GroupId, Node};
 
 #[doc(hidden)]
 impl Node {

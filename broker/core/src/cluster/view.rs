@@ -1,5 +1,13 @@
 //! Immutable views of the cluster, which `metadata` and `shared_view` build.
 
+pub(super) mod confirmation;
+pub(super) mod confirmation_state;
+pub(super) mod copied_view;
+pub(super) mod metadata_client;
+pub(super) mod queues;
+pub(super) mod shared_view;
+pub(super) mod topics;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -12,8 +12,8 @@ use highwater_storage::{CompactedManifest, CompactedSegment, LogStart};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
 use super::envelope::{self, EntryKind};
-use super::fences::decode_claim;
-use super::marker_entry::MarkerEntry;
+use super::state::fences::decode_claim;
+use super::state::marker_entry::MarkerEntry;
 
 /// Maximum entries per message, far above what `max_size_per_msg` allows for the smallest entries.
 const ENTRIES_MAX: usize = 1 << 17;
@@ -197,9 +197,9 @@ fn entry_from_wire(wire: RaftEntry) -> Result<Entry, InvalidMessage> {
         decode_claim(entry.index, &entry.data)
             .map_err(|error| InvalidMessage(error.to_string()))?;
     } else if parsed.meta.kind == EntryKind::RetireRelays as u8 {
-        super::queue_relays::decode_retired(&entry.data).map_err(InvalidMessage)?;
+        super::state::queue_relays::decode_retired(&entry.data).map_err(InvalidMessage)?;
     } else if parsed.meta.kind == EntryKind::Queues as u8 {
-        super::queues::decode_entry(entry.index, &entry.data)
+        super::state::queues::decode_entry(entry.index, &entry.data)
             .map_err(|error| InvalidMessage(error.to_string()))?;
     }
     Ok(entry)

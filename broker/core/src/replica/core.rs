@@ -88,12 +88,12 @@ use self::ready::AppendKind;
 use self::state::PartitionState;
 use self::transactions::EndingTransactions;
 use self::waiters::Waiters;
-use super::aborted_index::AbortedIndex;
-use super::checkpoint::ReplicaFiles;
 use super::convert;
 use super::envelope;
+use super::files::checkpoint::ReplicaFiles;
 use super::partition_reader::PartitionReader;
 use super::raft_log::{RaftLog, decode_snapshot};
+use super::state::aborted_index::AbortedIndex;
 use crate::error::BrokerError;
 
 /// Maximum proposed but uncommitted bytes per group. It exceeds what producers can have in flight

@@ -12,10 +12,10 @@ use highwater_proto::batch::{self, BatchHeader};
 use highwater_storage::{EntryMeta, StorageError, StoredEntry};
 use raft::eraftpb::{Entry, EntryType};
 
-use super::fences::CONDITIONS_LEVEL;
-use super::marker::TRANSACTIONS_LEVEL;
-use super::queue_relays::QUEUE_RELAYS_LEVEL;
-use super::queues::QUEUES_ENTRY_LEVEL;
+use super::state::fences::CONDITIONS_LEVEL;
+use super::state::marker::TRANSACTIONS_LEVEL;
+use super::state::queue_relays::QUEUE_RELAYS_LEVEL;
+use super::state::queues::QUEUES_ENTRY_LEVEL;
 
 const VERSION: u8 = 1;
 const ENVELOPE_BYTES: usize = 20;

@@ -1,6 +1,11 @@
 //! The handle through which upper layers append to a replica and read its committed records. Reads
 //! never enter the core.
 
+mod conditions;
+mod queues;
+mod relays;
+mod transactions;
+
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,12 +21,12 @@ use tokio::sync::oneshot;
 
 use super::core::{Appended, Conditions, CoreResponse, ProposalBody, Quarantine, ReplicaView};
 use super::epochs::EpochEnd;
-use super::inbox::Inbox;
-use super::input::{Input, MaySync, Queue};
 use super::members::{Follower, Members, Step};
 use super::partition_reader::Stored;
-use super::published::SharedState;
-use super::visibility::{Visibility, Visible};
+use super::runtime::inbox::Inbox;
+use super::runtime::input::{Input, MaySync, Queue};
+use super::runtime::published::SharedState;
+use super::state::visibility::{Visibility, Visible};
 use crate::budget::Decompressor;
 use crate::error::BrokerError;
 use crate::metrics::TopicTraffic;

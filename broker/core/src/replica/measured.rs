@@ -17,7 +17,7 @@ use raft::eraftpb::Message;
 use super::convert;
 use super::core::{Conditions, Core, CoreConfig, Effects, NewCore, Proposal, ProposalBody};
 use super::partition_reader::PartitionReader;
-use super::visibility::Visibility;
+use super::state::visibility::Visibility;
 
 const GROUP: u64 = 7;
 const LEADER: u64 = 1;

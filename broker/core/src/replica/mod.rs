@@ -19,78 +19,36 @@
 //! briefly, and never two at a time. Debug builds panic on the first lock that is taken out of
 //! order.
 
-mod aborted_index;
-mod background;
-mod checkpoint;
-mod cleaner;
-#[cfg(test)]
-mod cleanup_model_tests;
-mod compaction_policy;
-mod compactor;
-#[cfg(test)]
-mod compactor_tests;
-mod condition_handle;
+mod cleanup;
 mod convert;
 mod core;
-mod create;
-mod deferral;
-mod delayed_commits;
-mod deletion;
-mod directories;
 pub mod engine;
 mod envelope;
 mod epochs;
-mod fences;
-mod file_tasks;
-mod full_disk;
+mod files;
 pub mod handle;
-mod inbox;
-mod input;
-mod key_map;
-mod keyed_batches;
 mod logging;
-mod marker;
-mod marker_entry;
 #[cfg(feature = "instructions")]
 #[doc(hidden)]
 pub mod measured;
 pub mod members;
-mod offset_set;
 mod options;
 mod partition_reader;
-mod peer_heartbeats;
-mod producers;
 mod progress;
-mod published;
-mod queue_handle;
-mod queue_holds;
-mod queue_relays;
-mod queues;
 mod raft_log;
-mod reclaim;
 mod recovery;
-mod relay_handle;
-mod retention;
-mod retention_preview;
-mod scrubber;
+mod runtime;
 #[cfg(any(test, feature = "test-util"))]
 #[cfg_attr(not(test), allow(dead_code, reason = "parts serve only this crate's tests"))]
 pub mod simulation;
-mod staging;
-mod sync_pacer;
-mod syncer;
+mod state;
 mod time_lookup;
-mod transaction_handle;
-mod transactions;
-mod visibility;
-mod worker;
-mod worker_replica;
 
 pub use self::core::{Appended, Quarantine, StateMachine};
 pub use self::core::{Conditions, Expectations, FirstSequence, ReplicaView, STATE_BYTES_MAX};
-pub use aborted_index::AbortedTransaction;
-pub(crate) use compaction_policy::{CompactionTriggers, ConfirmedSettings, SettingsRequest};
-pub use deferral::{process_deferred_inputs, with_deferred_inputs};
+pub(crate) use cleanup::compaction_policy::{
+    CompactionTriggers, ConfirmedSettings, SettingsRequest,
+};
 #[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,
@@ -99,22 +57,24 @@ pub use engine::{
 #[cfg(any(test, feature = "test-util"))]
 pub use envelope::EntryKind;
 pub use epochs::EpochEnd;
-pub use fences::CONDITIONS_LEVEL;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
-pub use input::MaySync;
-pub use keyed_batches::{
+pub(crate) use members::{Follower, ReplicaPosition};
+pub use members::{Members, Step};
+pub use partition_reader::Stored;
+pub use runtime::deferral::{process_deferred_inputs, with_deferred_inputs};
+pub use runtime::input::MaySync;
+pub use runtime::published::TransferNotice;
+pub use state::aborted_index::AbortedTransaction;
+pub use state::fences::CONDITIONS_LEVEL;
+pub use state::keyed_batches::{
     FINGERPRINTS_LEVEL, stamp_fingerprint, stamp_idempotency_key, stamped_fingerprint,
 };
-pub use marker::{
+pub use state::marker::{
     Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch, TRANSACTIONS_LEVEL,
     Verification,
 };
-pub(crate) use members::{Follower, ReplicaPosition};
-pub use members::{Members, Step};
-pub use offset_set::OffsetSet;
-pub use partition_reader::Stored;
-pub use producers::{RELAY_EPOCH, RELAY_PRODUCER_IDS, is_relay};
-pub use published::TransferNotice;
-pub use queue_relays::{QUEUE_RELAYS_LEVEL, RelayOwner};
-pub use queues::{QueueState, QueueStates, limits as queue_limits};
-pub use visibility::{Visibility, Visible};
+pub use state::offset_set::OffsetSet;
+pub use state::producers::{RELAY_EPOCH, RELAY_PRODUCER_IDS, is_relay};
+pub use state::queue_relays::{QUEUE_RELAYS_LEVEL, RelayOwner};
+pub use state::queues::{QueueState, QueueStates, limits as queue_limits};
+pub use state::visibility::{Visibility, Visible};

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use highwater_storage::{CompactedReader, LogReader, StorageError, StoredEntry};
 
-use super::aborted_index::AbortedIndex;
 use super::core::ReplicaView;
-use super::marker_entry::is_marker;
-use super::visibility::{Visibility, Visible, remove_aborted};
+use super::state::aborted_index::AbortedIndex;
+use super::state::marker_entry::is_marker;
+use super::state::visibility::{Visibility, Visible, remove_aborted};
 
 /// Maximum attempts of a read whose entries keep moving to the compacted part.
 const ATTEMPTS_MAX: usize = 10;

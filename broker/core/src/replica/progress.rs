@@ -6,8 +6,8 @@
 use tokio::sync::oneshot;
 
 use super::PartitionHandle;
-use super::input::{Input, Queue};
 use super::members::GroupProgress;
+use super::runtime::input::{Input, Queue};
 use crate::error::BrokerError;
 
 impl PartitionHandle {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use highwater_storage::{HardState, Log, LogReader, StorageError};
 
 use super::core::{Core, joined_key};
-use super::directories::SET_ASIDE;
 use super::engine::{Engine, PartitionSettings, ReplicaError};
+use super::files::directories::SET_ASIDE;
 use super::handle::PartitionHandle;
 
 /// Interval at which to poll for the end of a replay.

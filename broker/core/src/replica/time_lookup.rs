@@ -5,7 +5,7 @@ use highwater_storage::StoredEntry;
 
 use super::core::ReplicaView;
 use super::handle::PartitionHandle;
-use super::visibility::Visibility;
+use super::state::visibility::Visibility;
 use crate::budget::BatchKey;
 use crate::env::Tasks;
 use crate::error::BrokerError;

@@ -7,8 +7,8 @@ use highwater_proto::internal::{MetadataOutcome, SetGroupConfig};
 use super::Metadata;
 use super::queues::outcome;
 use crate::access::dead_letters::update_users;
-use crate::cluster::group_config::GroupConfig;
-use crate::cluster::queues::{QueueView, users_to_image};
+use crate::cluster::settings::group_config::GroupConfig;
+use crate::cluster::view::queues::{QueueView, users_to_image};
 use crate::error::{Argument, BrokerError};
 use crate::shared_map::SharedMap;
 
@@ -92,7 +92,7 @@ mod tests {
     use super::super::MetadataMachine;
     use super::super::tests::{apply, create, machine};
     use super::*;
-    use crate::cluster::group_config::DEAD_LETTER_TOPIC;
+    use crate::cluster::settings::group_config::DEAD_LETTER_TOPIC;
     use crate::replica::StateMachine;
 
     const LIMIT: &str = "share.delivery.count.limit";

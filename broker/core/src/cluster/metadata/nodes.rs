@@ -12,7 +12,7 @@ use highwater_proto::internal::{
 };
 
 use super::{Metadata, VOTERS_MAX, rejected};
-use crate::cluster::log_history::LOG_HISTORY_LEVEL;
+use crate::cluster::metadata::log_history::LOG_HISTORY_LEVEL;
 use crate::cluster::{NodeId, ReplicaId, ReplicationRates};
 
 /// The feature level from which the addresses of removed nodes are kept.

@@ -4,7 +4,7 @@ use highwater_proto::internal::{DeleteQueue, MetadataOutcome, QueueImage, Update
 
 use super::{Metadata, checks, rejected, unknown_topic};
 use crate::access::dead_letters::update_users;
-use crate::cluster::queues::{QueueId, QueueView};
+use crate::cluster::view::queues::{QueueId, QueueView};
 use crate::error::{BrokerError, CapacityLimit, QueueErrorKind};
 
 impl Metadata {
@@ -79,7 +79,7 @@ mod tests {
 
     use super::super::tests::{apply, create, machine};
     use super::*;
-    use crate::cluster::queues::QueueStart;
+    use crate::cluster::view::queues::QueueStart;
     use crate::replica::StateMachine;
 
     fn queue(name: &str, topic: &str) -> QueueImage {

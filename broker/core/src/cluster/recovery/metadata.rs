@@ -9,11 +9,11 @@ use highwater_proto::internal::{GetFoundingStateResponse, JoinClusterResponse, R
 use highwater_storage::Identity;
 
 use super::recovery_error;
-use crate::cluster::commands::command;
-use crate::cluster::majority::format_list;
+use crate::cluster::membership::majority::format_list;
 use crate::cluster::metadata::RECOVERY_LEVEL;
 use crate::cluster::node::Node;
-use crate::cluster::repair::RepairError;
+use crate::cluster::proposals::commands::command;
+use crate::cluster::recovery::repair::RepairError;
 use crate::cluster::{METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
 

@@ -10,8 +10,8 @@ use highwater_proto::v1::FenceClaim;
 
 use super::{Conditions, Core, Effects};
 use crate::error::{BrokerError, ConditionError};
-use crate::replica::keyed_batches::is_keyed;
-use crate::replica::transactions::EntryPosition;
+use crate::replica::state::keyed_batches::is_keyed;
+use crate::replica::state::transactions::EntryPosition;
 
 /// Maximum deferred errors per partition. They accumulate while a leader has a majority that
 /// cannot commit, as when the followers' disks are full.

@@ -19,8 +19,8 @@ use highwater_storage::{
 };
 
 use super::{Core, Effects, Quarantine, rebuild};
-use crate::replica::checkpoint::ReplicaFiles;
-use crate::replica::deletion;
+use crate::replica::cleanup::deletion;
+use crate::replica::files::checkpoint::ReplicaFiles;
 
 /// The state that must be durable before segments are dropped.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use super::transaction_model::marker_proposal;
 use super::transactions_tests::{abort, batch};
 use super::{Conditions, Core, CoreConfig, CoreResponse, Effects, NewCore, Proposal, ProposalBody};
 use crate::error::BrokerError;
-use crate::replica::marker::TRANSACTIONS_LEVEL;
+use crate::replica::state::marker::TRANSACTIONS_LEVEL;
 
 const DIR: &str = "/data/groups/7";
 const SEGMENT_BYTES: u64 = 64 << 10;

@@ -27,10 +27,10 @@ use super::{
     COMMITTED_BYTES_MAX, Core, MESSAGE_BYTES_MAX, MESSAGES_IN_FLIGHT_MAX, StateMachine,
     UNCOMMITTED_BYTES_MAX, Waiters, rebuild,
 };
-use crate::replica::aborted_index::AbortedIndex;
-use crate::replica::checkpoint::ReplicaFiles;
 use crate::replica::convert;
+use crate::replica::files::checkpoint::ReplicaFiles;
 use crate::replica::raft_log::RaftLog;
+use crate::replica::state::aborted_index::AbortedIndex;
 
 /// A new group starts with its log truncated at this nonzero index, so that a replica that joins
 /// later always receives the membership in a snapshot.

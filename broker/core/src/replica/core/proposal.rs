@@ -7,9 +7,9 @@ use highwater_proto::v1::Acks;
 
 use super::Expectations;
 use crate::replica::envelope::EntryKind;
-use crate::replica::fences::CONDITIONS_LEVEL;
-use crate::replica::marker::{Marker, TRANSACTIONS_LEVEL, Verification};
-use crate::replica::queue_relays::RelayOwner;
+use crate::replica::state::fences::CONDITIONS_LEVEL;
+use crate::replica::state::marker::{Marker, TRANSACTIONS_LEVEL, Verification};
+use crate::replica::state::queue_relays::RelayOwner;
 
 /// A request to append an entry. The response carries the same `token`.
 #[derive(Debug)]

@@ -19,12 +19,12 @@ use super::{
 };
 use crate::error::{BrokerError, TransactionErrorKind, check_feature_level};
 use crate::replica::envelope::{EntryKind, Envelope};
-use crate::replica::keyed_batches::is_keyed;
-use crate::replica::marker::Marker;
-use crate::replica::marker_entry::MARKER_ENTRY_BYTES_MAX;
-use crate::replica::producers::RememberedBatch;
-use crate::replica::queue_relays::encode_retired;
-use crate::replica::transactions::{EntryPosition, MarkerAction};
+use crate::replica::state::keyed_batches::is_keyed;
+use crate::replica::state::marker::Marker;
+use crate::replica::state::marker_entry::MARKER_ENTRY_BYTES_MAX;
+use crate::replica::state::producers::RememberedBatch;
+use crate::replica::state::queue_relays::encode_retired;
+use crate::replica::state::transactions::{EntryPosition, MarkerAction};
 use crate::time::JUMP_MS_MIN;
 
 impl Core {

@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::test_group::Group;
 use super::{CoreResponse, EARLY_ACK_BYTES_MAX, ProposalBody};
-use crate::replica::queues::QUEUES_ENTRY_LEVEL;
+use crate::replica::state::queues::QUEUES_ENTRY_LEVEL;
 use crate::replica::{QUEUE_RELAYS_LEVEL, RELAY_EPOCH, RelayOwner};
 
 const BATCH_BYTES: usize = 1 << 20;

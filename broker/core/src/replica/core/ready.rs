@@ -19,8 +19,8 @@ use super::{
     Quarantine, UnpersistedReady, rebuild,
 };
 use crate::replica::envelope::{self, EntryKind, ParsedEntry};
-use crate::replica::marker_entry::is_marker;
 use crate::replica::raft_log::decode_snapshot;
+use crate::replica::state::marker_entry::is_marker;
 
 /// Commands applied between two checkpoints of a state machine.
 const COMMANDS_PER_CHECKPOINT: u64 = if cfg!(test) { 64 } else { 1024 };

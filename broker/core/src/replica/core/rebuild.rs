@@ -8,7 +8,7 @@ use highwater_storage::{LogReader, StorageError};
 
 use super::state::{PartitionState, TransactionChange};
 use super::transactions::EndingTransactions;
-use crate::replica::checkpoint::ReplicaFiles;
+use crate::replica::files::checkpoint::ReplicaFiles;
 
 /// Bytes per read.
 const READ_BYTES: u64 = 4 << 20;

@@ -10,8 +10,8 @@ use raft::eraftpb::ConfState;
 
 use super::open::start_checkpoint;
 use super::{Core, CoreConfig, OpenError};
-use crate::replica::checkpoint::ReplicaFiles;
 use crate::replica::convert;
+use crate::replica::files::checkpoint::ReplicaFiles;
 
 impl Core {
     /// Makes the stopped replica in this directory the sole member of its group. It gets a new ID,

@@ -9,14 +9,16 @@ use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{EntryMeta, Log, LogReader};
 
 use crate::replica::envelope::{EntryKind, MalformedEntry};
-use crate::replica::fences::{FENCES_MAX, Fences, decode_claim};
-use crate::replica::keyed_batches::{ENCODED_KEY_BYTES, KEYS_MAX, KeyedBatches, is_keyed};
-use crate::replica::marker::OpenTransaction;
-use crate::replica::marker_entry::MarkerEntry;
-use crate::replica::producers::{BATCHES_REMEMBERED, PRODUCERS_MAX, Producers, RememberedBatch};
-use crate::replica::queue_relays::{QUEUE_RELAYS_MAX, decode_retired};
-use crate::replica::queues::{self, QUEUES_BYTES_MAX, QueueStates};
-use crate::replica::transactions::{
+use crate::replica::state::fences::{FENCES_MAX, Fences, decode_claim};
+use crate::replica::state::keyed_batches::{ENCODED_KEY_BYTES, KEYS_MAX, KeyedBatches, is_keyed};
+use crate::replica::state::marker::OpenTransaction;
+use crate::replica::state::marker_entry::MarkerEntry;
+use crate::replica::state::producers::{
+    BATCHES_REMEMBERED, PRODUCERS_MAX, Producers, RememberedBatch,
+};
+use crate::replica::state::queue_relays::{QUEUE_RELAYS_MAX, decode_retired};
+use crate::replica::state::queues::{self, QUEUES_BYTES_MAX, QueueStates};
+use crate::replica::state::transactions::{
     EntryPosition, MARKERS_MAX, OPEN_TRANSACTIONS_MAX, Transactions,
 };
 

@@ -5,8 +5,8 @@ use highwater_proto::internal::TransactionsImage;
 
 use super::Core;
 use super::open::INITIAL_INDEX;
-use crate::replica::producers::Producers;
-use crate::replica::transactions::Transactions;
+use crate::replica::state::producers::Producers;
+use crate::replica::state::transactions::Transactions;
 
 impl Core {
     /// The index of a group's bootstrap snapshot.

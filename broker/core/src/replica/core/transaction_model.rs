@@ -9,8 +9,8 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use super::{Conditions, ProposalBody};
-use crate::replica::aborted_index::AbortedTransaction;
-use crate::replica::marker::{Marker, Outcome, ProducerEpoch, Verification};
+use crate::replica::state::aborted_index::AbortedTransaction;
+use crate::replica::state::marker::{Marker, Outcome, ProducerEpoch, Verification};
 
 pub(super) const PRODUCERS: i64 = 4;
 /// This producer writes like a group coordinator, without sequence numbers.

@@ -12,12 +12,12 @@ use rand::{Rng, SeedableRng};
 use super::test_group::Group;
 use super::transaction_model::{Expected, Item, Model, Outcomes, PRODUCERS};
 use super::{Core, CoreResponse, Proposal, ProposalBody};
-use crate::replica::compaction_policy::CompactionTriggers;
-use crate::replica::compactor::{CompactionPlan, PassError};
-use crate::replica::marker::{Outcome, TRANSACTIONS_LEVEL};
+use crate::replica::cleanup::compaction_policy::CompactionTriggers;
+use crate::replica::cleanup::compactor::{CompactionPlan, PassError};
+use crate::replica::cleanup::retention::{self, CheckTime, FutureSegments};
 use crate::replica::options::PartitionSettings;
-use crate::replica::retention::{self, CheckTime, FutureSegments};
-use crate::replica::visibility::{Visibility, Visible};
+use crate::replica::state::marker::{Outcome, TRANSACTIONS_LEVEL};
+use crate::replica::state::visibility::{Visibility, Visible};
 
 /// `HIGHWATER_TRANSACTION_SEEDS` sets another number.
 const SEEDS: u64 = 8;

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::Core;
 use super::state::TransactionChange;
-use crate::replica::marker::{OpenTransaction, ProducerDescription, ProducerEpoch};
+use crate::replica::state::marker::{OpenTransaction, ProducerDescription, ProducerEpoch};
 
 /// A transaction that has records in the log, and no marker that is known to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

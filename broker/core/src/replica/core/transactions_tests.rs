@@ -13,14 +13,16 @@ use super::test_group::Group;
 use super::transaction_model::{Write, marker_proposal};
 use super::{Conditions, Core, CoreResponse, FirstSequence, Proposal, ProposalBody};
 use crate::error::TransactionErrorKind;
+use crate::replica::cleanup::retention::{self, CheckTime, FutureSegments};
 use crate::replica::envelope::EntryKind;
-use crate::replica::marker::{Marker, Outcome, ProducerEpoch, TRANSACTIONS_LEVEL, Verification};
-use crate::replica::marker_entry::MarkerEntry;
 use crate::replica::options::PartitionSettings;
-use crate::replica::producers::PRODUCERS_MAX;
-use crate::replica::retention::{self, CheckTime, FutureSegments};
-use crate::replica::transactions::{MARKERS_MAX, OPEN_TRANSACTIONS_MAX};
-use crate::replica::visibility::Visibility;
+use crate::replica::state::marker::{
+    Marker, Outcome, ProducerEpoch, TRANSACTIONS_LEVEL, Verification,
+};
+use crate::replica::state::marker_entry::MarkerEntry;
+use crate::replica::state::producers::PRODUCERS_MAX;
+use crate::replica::state::transactions::{MARKERS_MAX, OPEN_TRANSACTIONS_MAX};
+use crate::replica::state::visibility::Visibility;
 
 fn group(replicas: u64) -> Group {
     let mut group = Group::with_size(replicas, 0);

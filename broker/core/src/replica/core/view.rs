@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::Core;
-use crate::replica::aborted_index::AbortedSpan;
-use crate::replica::queue_relays::RelayOwner;
-use crate::replica::queues::QueueStates;
+use crate::replica::state::aborted_index::AbortedSpan;
+use crate::replica::state::queue_relays::RelayOwner;
+use crate::replica::state::queues::QueueStates;
 
 /// The state of a replica that is published to readers and request routing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -20,7 +20,7 @@ use super::machine::SLICE_MS;
 use super::process::Process;
 use crate::error::BrokerError;
 use crate::replica::core::Core;
-use crate::replica::input::Input;
+use crate::replica::runtime::input::Input;
 use crate::replica::{PartitionHandle, PartitionSettings};
 
 /// A feature under test. Violations of its invariants panic.

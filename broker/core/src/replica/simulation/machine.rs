@@ -20,13 +20,13 @@ use super::history::Subject;
 use super::network::Packet;
 use super::plan::{Counters, GroupKind, InjectedBug};
 use super::process::{Process, Storage};
-use crate::replica::checkpoint::ReplicaFiles;
 use crate::replica::core::{
     Core, CoreConfig, CoreResponse, NewCore, OpenError, Proposal, journal_key,
 };
 use crate::replica::engine::PartitionSettings;
-use crate::replica::input::{Input, MaySync};
-use crate::replica::producers::Producers;
+use crate::replica::files::checkpoint::ReplicaFiles;
+use crate::replica::runtime::input::{Input, MaySync};
+use crate::replica::state::producers::Producers;
 
 pub(super) const SLICE_MS: i64 = 10;
 pub(super) const SLICES_PER_TICK: u64 = 5;

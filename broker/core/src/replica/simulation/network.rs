@@ -7,7 +7,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use super::plan::{Counters, Faults};
-use crate::replica::sync_pacer::SyncUrgency;
+use crate::replica::runtime::sync_pacer::SyncUrgency;
 
 /// A message in flight.
 #[derive(Clone, Debug)]

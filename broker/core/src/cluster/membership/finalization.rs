@@ -1,0 +1,115 @@
+//! Finalizes an upgrade by raising the cluster's feature level, which rules out a downgrade
+//! (ADR 58). An operator requests it, or the metadata leader does it when the rollback window ends.
+
+use std::time::Duration;
+
+use highwater_proto::internal::RaiseFeatureLevel;
+use highwater_proto::internal::metadata_command::Command;
+
+use crate::cluster::NodeId;
+use crate::cluster::node::Node;
+use crate::cluster::proposals::commands::command;
+use crate::error::BrokerError;
+use crate::time::rounded;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+impl Node {
+    /// Raises the feature level to the one that all nodes support, and returns the levels before
+    /// and after. Fails if a node is down or has not been upgraded.
+    #[doc(hidden)]
+    pub async fn finalize(&self, validate_only: bool) -> Result<(u32, u32), BrokerError> {
+        let from = self.shared_member_view()?.feature_level;
+        let levels = self.supported_levels();
+        let to = levels.iter().filter_map(|(_, level)| *level).max().unwrap_or(0);
+        if to <= from {
+            return Ok((from, from));
+        }
+        if let Some((node, level)) = levels.iter().find(|(_, level)| *level != Some(to)) {
+            let why = match level {
+                Some(level) => format!("node {node} supports only level {level}; upgrade it first"),
+                None => format!("node {node} is unreachable; start or remove it first"),
+            };
+            let why = format!("cannot rise to {to}, because {why}");
+            return Err(BrokerError::InvalidArgument { field: "feature level".into(), why });
+        }
+        if !validate_only {
+            let node_ids = levels.into_iter().map(|(node, _)| node).collect();
+            let raise = RaiseFeatureLevel { to, node_ids };
+            self.propose_metadata(command(Command::RaiseFeatureLevel(raise))).await?;
+            tracing::info!(from, to, "finalized the upgrade: raised the cluster's feature level");
+        }
+        Ok((from, to))
+    }
+
+    /// Describes the open rollback window, if any.
+    #[doc(hidden)]
+    pub fn rollback_notice(&self) -> Option<String> {
+        let level = self.feature_level();
+        let remaining_ms = self.inner.rollback_timer.remaining_ms()?;
+        (level < self.inner.deps.feature_level).then(|| {
+            format!(
+                "the upgrade can still be rolled back: the cluster stays at feature level {level} \
+                 for about {}, or until 'broker-cli cluster finalize'",
+                rounded(remaining_ms)
+            )
+        })
+    }
+
+    /// Returns the feature level that each node supports. That of an unreachable node is unknown,
+    /// because it may have been stopped for a downgrade.
+    fn supported_levels(&self) -> Vec<(NodeId, Option<u32>)> {
+        let peers = &self.inner.peers;
+        let level = |node: NodeId| match node == self.id() {
+            true => Some(self.inner.deps.feature_level),
+            false => {
+                (self.is_alive(node) && !peers.is_disconnected(node)).then(|| peers.level(node))
+            }
+        };
+        self.metadata().nodes.keys().map(|node| (*node, level(*node))).collect()
+    }
+
+    /// Runs the rollback timer until the node stops.
+    pub(crate) async fn finalization_loop(self) {
+        let clock = &self.inner.deps.clock;
+        let work = async {
+            let mut now = clock.monotonic();
+            loop {
+                self.save_rollback_window().await;
+                tokio::time::sleep(POLL_INTERVAL).await;
+                let before = std::mem::replace(&mut now, clock.monotonic());
+                if let Err(error) = self.advance_rollback_window(now - before).await {
+                    tracing::debug!(%error, "cannot finalize the upgrade; retrying");
+                }
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = self.inner.cancel.cancelled() => {}
+        }
+    }
+
+    async fn advance_rollback_window(&self, time: Duration) -> Result<(), BrokerError> {
+        let (timer, own) = (&self.inner.rollback_timer, self.inner.deps.feature_level);
+        let levels = self.supported_levels();
+        let is_mixed = levels.iter().any(|(_, level)| level.is_some_and(|level| level != own));
+        if is_mixed || self.shared_view().feature_level >= own {
+            timer.advance(0, time);
+        } else if self.is_caught_up() && levels.iter().all(|(_, level)| level.is_some()) {
+            timer.advance(own, time);
+            if timer.remaining_ms() == Some(0) && self.metadata_leader() == self.id() {
+                self.finalize(false).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn save_rollback_window(&self) {
+        let Some(window) = self.inner.rollback_timer.unsaved() else { return };
+        let node = self.clone();
+        let save = move || node.inner.rollback_timer.save(window);
+        if let Ok(Err(error)) = self.inner.deps.tasks.run_blocking(save).await {
+            tracing::debug!(%error, "cannot save the rollback window; retrying");
+        }
+    }
+}

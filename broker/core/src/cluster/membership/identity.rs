@@ -1,0 +1,63 @@
+//! Determines a starting node's identity from its data directory and configuration.
+
+use highwater_storage::{Identity, StorageError};
+
+use crate::cluster::options::{NodeConfig, NodeDeps, StartError};
+
+/// An error while loading or storing the node's identity.
+pub(crate) enum IdentityError {
+    Storage(StorageError),
+    Config(String),
+}
+
+impl IdentityError {
+    pub(crate) fn into_start_error(
+        self,
+        failed: &impl Fn(StorageError) -> StartError,
+    ) -> StartError {
+        match self {
+            Self::Storage(error) => failed(error),
+            Self::Config(why) => StartError::Config { key: "node.id", why },
+        }
+    }
+}
+
+/// Loads or generates the node's identity, and durably increments its boot counter.
+pub(crate) fn open_identity(
+    config: &NodeConfig,
+    deps: &NodeDeps,
+) -> Result<Identity, IdentityError> {
+    let loaded = Identity::load(&*deps.disk, &config.data_dir).map_err(IdentityError::Storage)?;
+    let mut identity = loaded.unwrap_or_else(|| Identity {
+        cluster_id: String::new(),
+        node_id: 0,
+        incarnation: uuid::Uuid::new_v4().to_string(),
+        boot_counter: 0,
+    });
+    let seed_index = config.seeds.iter().position(|seed| *seed == config.internal_advertise);
+    let default_id = match (seed_index, config.seeds.is_empty()) {
+        (Some(seed_index), _) => seed_index as u64 + 1,
+        (None, true) => 1,
+        (None, false) => 0,
+    };
+    if identity.cluster_id.is_empty() {
+        // Not a member yet, so a corrected id or seed list overrides the id from an earlier start.
+        identity.node_id = 0;
+    }
+    if let Some(configured) = config.node_id
+        && identity.node_id != 0
+        && identity.node_id != configured
+    {
+        return Err(IdentityError::Config(format!(
+            "{configured} is configured, but {} is the data directory of node {}; give each node its own directory, or configure the id that the directory belongs to",
+            config.data_dir.display(),
+            identity.node_id
+        )));
+    }
+    if identity.node_id == 0 {
+        identity.node_id = config.node_id.unwrap_or(default_id);
+    }
+    identity.boot_counter += 1;
+    identity.store(&*deps.disk, &config.data_dir).map_err(IdentityError::Storage)?;
+    Ok(identity)
+}

@@ -1,0 +1,146 @@
+//! Joins a node with an empty data directory to an existing cluster, and detects when a member has
+//! been removed.
+//!
+//! A joining node persists the join response, then its identity, then an empty metadata replica,
+//! which a snapshot fills. The metadata group decides whether a node may join.
+
+use std::time::Duration;
+
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{
+    JoinClusterRequest, JoinClusterResponse, JoinNode, ReplaceMetadataReplica,
+};
+use highwater_storage::StorageError;
+
+use crate::cluster::NodeId;
+use crate::cluster::node::Node;
+use crate::cluster::peer::PeerError;
+use crate::cluster::proposals::commands::command;
+use crate::error::BrokerError;
+
+/// Interval between checks that the metadata leader is still in contact with this node.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long a member waits for the metadata group to decide on a join request. It is shorter than
+/// the call's timeout, so that the joining node receives the reason for the delay.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(4);
+
+impl Node {
+    /// Sends a join request to each member in turn, and becomes a member. The error is
+    /// human-readable, and the caller should retry.
+    pub(crate) async fn join(&self, members: &[String], cluster_id: &str) -> Result<(), String> {
+        let own = self.inner.membership.bootstrapper.own.clone();
+        let requested = own.node_id;
+        let request = JoinClusterRequest { node: Some(own), replaces_metadata_replica_id: 0 };
+        let mut errors: Vec<String> = Vec::new();
+        for member in members {
+            match self.inner.deps.calls.join_cluster(member, request.clone()).await {
+                Ok(joined) => {
+                    let is_usable = joined.cluster_id == cluster_id
+                        && joined.metadata_replica_id != 0
+                        && joined.node_id != 0
+                        && (requested == 0 || requested == joined.node_id);
+                    return match is_usable {
+                        true => self.complete_join(joined).await,
+                        false => {
+                            Err(format!("{member} accepted the join, but its response is invalid"))
+                        }
+                    };
+                }
+                Err(error) => {
+                    errors.push(error.to_string());
+                    // The metadata group rejected the request, so other members would too.
+                    if matches!(error, PeerError::Refused { reason, .. } if reason == "INVALID_ARGUMENT")
+                    {
+                        break;
+                    }
+                }
+            }
+        }
+        Err(format!(
+            "the seeds belong to cluster {cluster_id}, and this data directory is empty: {}",
+            errors.join("; ")
+        ))
+    }
+
+    async fn complete_join(&self, joined: JoinClusterResponse) -> Result<(), String> {
+        let node = self.clone();
+        let done = self.run_blocking(move || node.persist_join(joined)).await;
+        done.map_err(|error| format!("the cluster accepted the join, but {error}"))
+    }
+
+    fn persist_join(&self, joined: JoinClusterResponse) -> Result<(), StorageError> {
+        let (cluster_id, node_id) = (joined.cluster_id.clone(), joined.node_id);
+        self.inner.membership.joined.save(joined)?;
+        self.set_member(&cluster_id, node_id)?;
+        tracing::info!(cluster = cluster_id, node = node_id, "joined the cluster");
+        self.open_metadata().map_err(|error| self.metadata_open_error(error))
+    }
+
+    /// Makes this node a member, before its first replica is created. Returns false if it already
+    /// is one.
+    pub(crate) fn set_member(&self, cluster_id: &str, id: NodeId) -> Result<bool, StorageError> {
+        self.inner.membership.set_member(cluster_id, id, || {
+            self.engine().set_node(id);
+            self.inner.leadership.set_own(id);
+        })
+    }
+
+    /// Handles `NodeService.JoinCluster`.
+    pub async fn join_cluster(
+        &self,
+        request: JoinClusterRequest,
+    ) -> Result<JoinClusterResponse, BrokerError> {
+        self.shared_member_view()?;
+        let node = request.node.unwrap_or_default();
+        let incarnation = node.incarnation.clone();
+        let requested = match request.replaces_metadata_replica_id {
+            0 => Command::JoinNode(JoinNode { node: Some(node) }),
+            replica_id => Command::ReplaceMetadataReplica(ReplaceMetadataReplica {
+                node_id: node.node_id,
+                incarnation: node.incarnation,
+                replica_id,
+            }),
+        };
+        let decision = self.propose_metadata(command(requested));
+        tokio::time::timeout(DECISION_TIMEOUT, decision).await.map_err(|_| BrokerError::NotReady {
+            why: "this member is up, but its metadata group cannot accept a node; a majority of the \
+                  nodes must be up"
+                .into(),
+        })??;
+        let metadata = self.metadata();
+        let nodes = self.inner.addresses.nodes(&metadata);
+        let joined = nodes.values().find(|node| node.incarnation == incarnation);
+        let joined = joined.ok_or_else(|| BrokerError::NotReady {
+            why: "the node was removed right after it joined".into(),
+        })?;
+        Ok(JoinClusterResponse {
+            cluster_id: metadata.cluster_id.clone(),
+            node_id: joined.id,
+            metadata_replica_id: joined.metadata_replica_id,
+            feature_level: metadata.feature_level,
+            metadata_index: metadata.applied_index,
+            nodes: nodes.into_iter().map(|(_, node)| node).collect(),
+        })
+    }
+
+    /// Runs until the metadata leader rejects this node as a member, then fails the node.
+    /// Membership is checked only while there is no contact with the leader.
+    pub(crate) async fn watch_membership(&self) {
+        loop {
+            let _ =
+                tokio::time::timeout(CHECK_INTERVAL, self.inner.membership.unregistered.notified())
+                    .await;
+            if !self.is_caught_up() {
+                // The local metadata replica was replaced.
+                self.register().await;
+            }
+            if self.is_alive(self.metadata_leader()) {
+                continue;
+            }
+            if let Some(outcome) = self.fetch_leader_rejection(&self.node_started_command()).await {
+                return self.fail_rejected(&outcome).await;
+            }
+        }
+    }
+}

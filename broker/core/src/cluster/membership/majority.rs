@@ -1,0 +1,496 @@
+//! Checks whether a Raft group would keep a quorum without some of its replicas.
+//!
+//! Callers run this read-only check before removing a replica. It uses the membership that leaders
+//! report. A replica is *complete* if it holds every committed entry.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
+
+use highwater_proto::internal::{
+    GetMembersRequest, GetMembersResponse, GetPartitionsRequest, GroupMember, GroupMembers,
+};
+
+use crate::cluster::metadata::Metadata;
+use crate::cluster::node::Node;
+use crate::cluster::peer::PeerError;
+use crate::cluster::view::PartitionView;
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
+use crate::join::join_all;
+use crate::replica::{Members, PartitionHandle};
+
+/// The feature level from which every node supports `GetMembers`.
+pub(crate) const GET_MEMBERS_LEVEL: u32 = 4;
+
+/// Timeout for a node to catch up with the metadata.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum number of partitions listed as depending on a node. The rest are only counted.
+const BLOCKERS_LISTED_MAX: usize = 10;
+
+/// The Raft group memberships reported by leaders.
+pub(crate) struct MemberReports {
+    /// Members by Raft group. A group is missing if it has no leader, or its leader is in
+    /// `unresponsive`.
+    pub(crate) groups: HashMap<GroupId, GroupMembers>,
+    /// Nodes that are considered alive but did not respond.
+    pub(crate) unresponsive: Vec<NodeId>,
+}
+
+/// The voters of the metadata group.
+pub struct MetadataVoters {
+    count: usize,
+    /// The nodes whose replicas are not in sync.
+    behind: Vec<NodeId>,
+}
+
+impl MetadataVoters {
+    /// Describes the replicas that are catching up, if any. Those on `dead` nodes are not.
+    pub fn shortfall(&self, dead: &[NodeId]) -> Option<String> {
+        let live: Vec<NodeId> =
+            self.behind.iter().copied().filter(|it| !dead.contains(it)).collect();
+        (!live.is_empty()).then(|| {
+            format!(
+                "the metadata group has {} of {} replicas in sync: node {} is catching up",
+                self.count - self.behind.len(),
+                self.count,
+                format_list(&live)
+            )
+        })
+    }
+}
+
+/// Whether a replica is lost or about to be replaced.
+fn is_lost_or_superseded(
+    metadata: &Metadata,
+    group: GroupId,
+    replica: ReplicaId,
+    node: NodeId,
+) -> bool {
+    let assigned = match group {
+        METADATA_GROUP => metadata.nodes.get(&node).map(|known| known.metadata_replica_id),
+        _ => metadata.topics.partition(group).and_then(|partition| partition.assigned_to(node)),
+    };
+    is_lost_or_superseded_by(metadata, assigned, replica, node)
+}
+
+/// Whether a replica is lost, or superseded by the newer replica `assigned` to its node, regardless
+/// of its data.
+fn is_lost_or_superseded_by(
+    metadata: &Metadata,
+    assigned: Option<ReplicaId>,
+    replica: ReplicaId,
+    node: NodeId,
+) -> bool {
+    metadata.nodes.get(&node).is_none_or(|known| known.awaits_directory)
+        || assigned.is_some_and(|newer| newer > replica)
+}
+
+impl Node {
+    /// Handles `NodeService.GetMembers`: reports the members of the requested Raft groups that this
+    /// node leads, and the node's own health.
+    pub async fn led_group_members(&self, request: &GetMembersRequest) -> GetMembersResponse {
+        let led = request.group_ids.iter().filter_map(|group| {
+            let replica = self.replica(*group).filter(PartitionHandle::is_leader)?;
+            Some(async move {
+                if request.wants_proof {
+                    replica.confirmed_status().await.ok()?;
+                }
+                Some(replica)
+            })
+        });
+        let led: Vec<_> = join_all(led).await.into_iter().flatten().collect();
+        let metadata = self.metadata();
+        GetMembersResponse {
+            groups: led.iter().map(|leader| self.member_report(leader, &metadata)).collect(),
+            metadata_index: metadata.applied_index,
+            problems: self.own_problems(),
+            is_stopping: self.is_stopping(),
+            declines_leadership: self.declines_leadership(),
+        }
+    }
+
+    /// The former name of [`Node::led_group_members`].
+    #[deprecated(note = "renamed to `led_group_members`")]
+    pub async fn members_of_led(&self, request: &GetMembersRequest) -> GetMembersResponse {
+        self.led_group_members(request).await
+    }
+
+    /// Builds a leader's report on its group's members.
+    fn member_report(&self, leader: &PartitionHandle, metadata: &Metadata) -> GroupMembers {
+        let (members, group) = (leader.members(), leader.group());
+        let has_all_entries = completeness_check(leader);
+        let member = |(&replica, &node): (&u64, &u64)| GroupMember {
+            replica_id: replica,
+            node_id: node,
+            is_voter: members.voters.contains(&replica),
+            is_outgoing: members.outgoing.contains(&replica),
+            is_complete: has_all_entries(replica)
+                && self.is_alive(node)
+                && !is_lost_or_superseded(metadata, group, replica, node),
+        };
+        GroupMembers { group_id: group, members: members.nodes.iter().map(member).collect() }
+    }
+
+    /// Returns, for each of `leaders`, the nodes with a voter that is neither lost nor superseded.
+    /// With `complete`, only voters known to hold every committed entry are included.
+    #[doc(hidden)]
+    pub fn usable_voter_nodes(
+        &self,
+        leaders: &[PartitionHandle],
+        complete: bool,
+    ) -> Vec<BTreeSet<NodeId>> {
+        let metadata = self.metadata();
+        let voters_of = |leader: &PartitionHandle| {
+            let (members, group) = (leader.members(), leader.group());
+            let has_all_entries = completeness_check(leader);
+            let is_usable = |id: &u64, node: &u64| {
+                members.voters.contains(id)
+                    && !is_lost_or_superseded(&metadata, group, *id, *node)
+                    && (!complete || has_all_entries(*id))
+            };
+            let usable = members.nodes.iter().filter(|(id, node)| is_usable(id, node));
+            usable.map(|(_, node)| *node).collect()
+        };
+        leaders.iter().map(voters_of).collect()
+    }
+
+    /// Fails with a human-readable reason unless the group would keep a majority of complete, live
+    /// replicas without `nodes`.
+    pub(crate) async fn check_quorum_without(
+        &self,
+        group: GroupId,
+        nodes: &[NodeId],
+    ) -> Result<(), String> {
+        let metadata = self.metadata();
+        let report = self.fetch_members_at_index(group, metadata.applied_index).await?;
+        let is_removed = |member: &GroupMember| {
+            nodes.contains(&member.node_id)
+                || is_lost_or_superseded(&metadata, group, member.replica_id, member.node_id)
+        };
+        quorum_shortfall(&report, is_removed).map_or(Ok(()), Err)
+    }
+
+    /// Whether the group has a leader that a majority of its voters confirms.
+    pub(crate) async fn has_confirmed_leader(&self, group: GroupId) -> bool {
+        self.fetch_members(group).await.is_ok()
+    }
+
+    /// Waits until this node has applied all metadata committed before the call. Returns a
+    /// description of any metadata voters that are not in sync. Fails if the leader is unavailable
+    /// or this node cannot catch up.
+    pub async fn catch_up_with_metadata(&self) -> Result<Option<String>, String> {
+        Ok(self.check_metadata_group().await?.shortfall(&[]))
+    }
+
+    /// Like [`Node::catch_up_with_metadata`], but returns the voters that are behind.
+    #[doc(hidden)]
+    pub async fn check_metadata_group(&self) -> Result<MetadataVoters, String> {
+        let (report, index) = self.fetch_members(METADATA_GROUP).await?;
+        let mut seen = self.inner.metadata.applied.subscribe();
+        let applied = seen.wait_for(|metadata| metadata.applied_index >= index);
+        let applied =
+            tokio::time::timeout(CATCH_UP_TIMEOUT, applied).await.map(|seen| seen.is_ok());
+        if applied != Ok(true) {
+            return Err("this node has not caught up with the cluster's metadata".to_owned());
+        }
+        self.refresh_view();
+        let metadata = self.metadata();
+        let target = metadata.metadata_target().voters;
+        let is_in_sync = |(replica, node): &(&ReplicaId, &NodeId)| {
+            !is_lost_or_superseded(&metadata, METADATA_GROUP, **replica, **node)
+                && report.members.iter().any(|member| {
+                    member.replica_id == **replica && member.is_voter && member.is_complete
+                })
+        };
+        let behind: Vec<NodeId> =
+            target.iter().filter(|voter| !is_in_sync(voter)).map(|(_, node)| *node).collect();
+        Ok(MetadataVoters { count: target.len(), behind })
+    }
+
+    /// Returns the nodes that are allowed to rejoin with an empty data directory and have not yet
+    /// done so.
+    pub fn awaited_nodes(&self) -> Vec<NodeId> {
+        let metadata = self.metadata();
+        metadata.nodes.values().filter(|node| node.awaits_directory).map(|node| node.id).collect()
+    }
+
+    /// Returns the nodes whose replicas of a partition are lost or superseded.
+    pub fn nodes_with_lost_replicas(&self, partition: &PartitionView) -> Vec<NodeId> {
+        let metadata = self.metadata();
+        let lost = partition.replicas.iter();
+        let lost = lost.filter(|(id, node)| {
+            is_lost_or_superseded_by(&metadata, partition.assigned_to(*node), *id, *node)
+        });
+        lost.map(|(_, node)| *node).collect()
+    }
+
+    /// The former name of [`Node::nodes_with_lost_replicas`].
+    #[deprecated(note = "renamed to `nodes_with_lost_replicas`")]
+    pub fn given_up_on(&self, partition: &PartitionView) -> Vec<NodeId> {
+        self.nodes_with_lost_replicas(partition)
+    }
+
+    /// Describes the Raft groups that would lack a quorum without `node`. Empty if the node can be
+    /// stopped safely.
+    pub async fn shutdown_blockers(&self, node: NodeId) -> Vec<String> {
+        self.shutdown_blockers_with_names(node, str::to_owned).await
+    }
+
+    /// The former name of [`Node::shutdown_blockers`].
+    #[deprecated(note = "renamed to `shutdown_blockers`")]
+    pub async fn needs_of(&self, node: NodeId) -> Vec<String> {
+        self.shutdown_blockers(node).await
+    }
+
+    /// Returns the result of [`Node::shutdown_blockers`], with each topic name mapped through
+    /// `name`.
+    #[doc(hidden)]
+    pub async fn shutdown_blockers_with_names(
+        &self,
+        node: NodeId,
+        name: impl Fn(&str) -> String,
+    ) -> Vec<String> {
+        let metadata = self.metadata();
+        let mut names = BTreeMap::from([(METADATA_GROUP, "the metadata group".to_owned())]);
+        for topic in metadata.topics.values() {
+            for (number, partition) in topic.partitions.iter().enumerate() {
+                if partition.assigned_to(node).is_some() {
+                    names.insert(partition.group, format!("{}/{number}", name(&topic.name)));
+                }
+            }
+        }
+        let members = self.fetch_member_reports(names.keys().copied().collect());
+        let (members, nodes) = futures::join!(members, self.node_reports());
+        let report = members.groups;
+        let why = |(group, name): (&GroupId, &String)| {
+            let Some(report) = report.get(group) else {
+                return Some(format!("{name} has no leader"));
+            };
+            let is_removed = |member: &GroupMember| {
+                member.node_id == node
+                    || nodes.unreachable.contains(&member.node_id)
+                    || nodes.stopping.contains(&member.node_id)
+                    || is_lost_or_superseded(&metadata, *group, member.replica_id, member.node_id)
+            };
+            quorum_shortfall(report, is_removed)
+                .map(|why| format!("{name} needs node {node}: {why}"))
+        };
+        let mut blockers: Vec<String> = names.iter().filter_map(why).collect();
+        if blockers.len() > BLOCKERS_LISTED_MAX {
+            let more = blockers.len() - BLOCKERS_LISTED_MAX;
+            blockers.truncate(BLOCKERS_LISTED_MAX);
+            blockers.push(format!("and {more} more partitions"));
+        }
+        blockers
+    }
+
+    /// Fetches the members of `groups` from every live node that leads any of them.
+    pub(crate) async fn fetch_member_reports(&self, groups: Vec<GroupId>) -> MemberReports {
+        let view = self.shared_view();
+        let request = &GetMembersRequest { group_ids: groups, wants_proof: false };
+        let others = view.nodes.values().filter(|node| node.id != self.id());
+        let requests = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
+            let address = &node.internal_address;
+            let response = if self.inner.peers.level(node.id) < GET_MEMBERS_LEVEL {
+                self.members_from_in_sync(request.group_ids.clone(), address).await
+            } else {
+                let response = self.inner.deps.calls.get_members(address, request.clone()).await;
+                response.map(|response| response.groups)
+            };
+            (node.id, response)
+        });
+        let (own, responses) = futures::join!(self.led_group_members(request), join_all(requests));
+        let mut reports = MemberReports { groups: HashMap::new(), unresponsive: Vec::new() };
+        for (node, response) in responses.into_iter().chain([(self.id(), Ok(own.groups))]) {
+            match response {
+                Ok(led) => {
+                    reports.groups.extend(led.into_iter().map(|group| (group.group_id, group)))
+                }
+                Err(_) => reports.unresponsive.push(node),
+            }
+        }
+        reports
+    }
+
+    /// Fetches a group's members from a leader that has applied the metadata up to `index`. A
+    /// lagging leader might still add a superseded replica.
+    async fn fetch_members_at_index(
+        &self,
+        group: GroupId,
+        index: u64,
+    ) -> Result<GroupMembers, String> {
+        let give_up_at = self.inner.deps.clock.monotonic() + CATCH_UP_TIMEOUT;
+        loop {
+            let (report, known) = self.fetch_members(group).await?;
+            // Older versions report no metadata index.
+            if known == 0 || known >= index {
+                return Ok(report);
+            }
+            if self.inner.deps.clock.monotonic() >= give_up_at {
+                return Err("its leader has not caught up with the cluster's metadata".to_owned());
+            }
+            tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Fetches a group's members and the applied metadata index from its leader, which first
+    /// confirms its leadership.
+    async fn fetch_members(&self, group: GroupId) -> Result<(GroupMembers, u64), String> {
+        let no_leader = || "the group has no leader".to_owned();
+        let request = GetMembersRequest { group_ids: vec![group], wants_proof: true };
+        let view = self.shared_view();
+        let leader = match group {
+            METADATA_GROUP => self.metadata_leader(),
+            _ => view.leaders.get(&group).map_or(0, |(node, _)| *node),
+        };
+        if leader == self.id() {
+            let report = self.led_group_members(&request).await;
+            return single_group_report(report).ok_or_else(no_leader);
+        }
+        let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id));
+        let address = &leader.ok_or_else(no_leader)?.internal_address;
+        if view.feature_level < GET_MEMBERS_LEVEL {
+            let led = self.members_from_in_sync(vec![group], address).await;
+            let members = led.map_err(|error| error.to_string())?.pop();
+            return Ok((members.ok_or_else(no_leader)?, 0));
+        }
+        let report = self.inner.deps.calls.get_members(address, request).await;
+        single_group_report(report.map_err(|error| error.to_string())?).ok_or_else(no_leader)
+    }
+
+    /// Derives members from the metadata and the in-sync set, for a leader that may not support
+    /// `GetMembers`.
+    async fn members_from_in_sync(
+        &self,
+        group_ids: Vec<GroupId>,
+        leader: &str,
+    ) -> Result<Vec<GroupMembers>, PeerError> {
+        let request = GetPartitionsRequest { group_ids, wants_ends: false };
+        let response = self.inner.deps.calls.get_partitions(leader, request).await?;
+        let metadata = self.metadata();
+        let led = response.groups.into_iter().filter_map(|state| {
+            let (group_id, in_sync) = (state.group_id, state.partition?.in_sync);
+            let replicas = match metadata.topics.partition(group_id) {
+                Some(partition) => partition.replicas.clone(),
+                None => metadata.metadata_target().voters.into_iter().collect(),
+            };
+            let member = |(replica_id, node_id): (ReplicaId, NodeId)| GroupMember {
+                replica_id,
+                node_id,
+                is_voter: true,
+                is_outgoing: false,
+                is_complete: in_sync.contains(&node_id) && self.is_alive(node_id),
+            };
+            Some(GroupMembers { group_id, members: replicas.into_iter().map(member).collect() })
+        });
+        Ok(led.collect())
+    }
+}
+
+/// Returns a predicate for whether a replica holds every committed entry, according to its leader.
+/// It is always false during a membership change: no replica in the pending configuration may be
+/// removed before the outcome is known.
+fn completeness_check(leader: &PartitionHandle) -> impl Fn(ReplicaId) -> bool {
+    let (own, followers) = (leader.replica_id(), leader.followers());
+    let is_changing = leader.is_changing_members();
+    let has_all = move |id| followers.iter().any(|other| other.replica == id && other.caught_up);
+    move |id| !is_changing && (id == own || has_all(id))
+}
+
+/// Extracts the result of a request for a single group.
+fn single_group_report(report: GetMembersResponse) -> Option<(GroupMembers, u64)> {
+    report.groups.into_iter().next().map(|group| (group, report.metadata_index))
+}
+
+/// Describes the group's quorum shortfall without the members that match `is_removed`; `None` if it
+/// keeps a quorum.
+pub(crate) fn quorum_shortfall(
+    report: &GroupMembers,
+    is_removed: impl Fn(&GroupMember) -> bool,
+) -> Option<String> {
+    let ids = |votes: fn(&GroupMember) -> bool| {
+        report
+            .members
+            .iter()
+            .filter(|member| votes(member))
+            .map(|member| member.replica_id)
+            .collect()
+    };
+    let members = Members {
+        voters: ids(|member| member.is_voter),
+        outgoing: ids(|member| member.is_outgoing),
+        ..Members::default()
+    };
+    let remaining =
+        report.members.iter().filter(|member| member.is_complete && !is_removed(member));
+    let remaining: BTreeMap<ReplicaId, NodeId> =
+        remaining.map(|member| (member.replica_id, member.node_id)).collect();
+    if members.has_complete_majority(|id| remaining.contains_key(&id)) {
+        return None;
+    }
+    let voting = remaining.iter().filter(|(id, _)| members.voters.contains(id));
+    let nodes: Vec<NodeId> = voting.map(|(_, node)| *node).collect();
+    let needed = match members.voters.len() / 2 + 1 {
+        1 => "one is needed".to_owned(),
+        needed => format!("{needed} are needed"),
+    };
+    Some(match nodes.as_slice() {
+        [] => format!("no other replicas are in sync, and {needed}"),
+        nodes => format!(
+            "{} other replicas (on node {}) are in sync, and {needed}",
+            nodes.len(),
+            format_list(nodes)
+        ),
+    })
+}
+
+/// Formats node ids as a comma-separated list.
+pub(crate) fn format_list(nodes: &[NodeId]) -> String {
+    let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    ids.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(members: &[(ReplicaId, bool, bool, bool)]) -> GroupMembers {
+        let member = |&(replica_id, is_voter, is_outgoing, is_complete): &_| GroupMember {
+            replica_id,
+            node_id: replica_id,
+            is_voter,
+            is_outgoing,
+            is_complete,
+        };
+        GroupMembers { group_id: 7, members: members.iter().map(member).collect() }
+    }
+
+    fn without(report: &GroupMembers, nodes: &[NodeId]) -> Option<String> {
+        quorum_shortfall(report, |member| nodes.contains(&member.node_id))
+    }
+
+    #[test]
+    fn quorum_survives_losing_one_of_three_in_sync_replicas() {
+        let in_sync =
+            group(&[(1, true, false, true), (2, true, false, true), (3, true, false, true)]);
+        assert_eq!(without(&in_sync, &[1]), None);
+        let why = without(&in_sync, &[1, 2]).unwrap();
+        assert_eq!(why, "1 other replicas (on node 3) are in sync, and 2 are needed");
+        let behind =
+            group(&[(1, true, false, false), (2, true, false, true), (3, true, false, true)]);
+        assert_eq!(without(&behind, &[]), None);
+        assert!(without(&behind, &[2]).is_some());
+    }
+
+    #[test]
+    fn sole_replica_cannot_be_removed() {
+        let why = without(&group(&[(1, true, false, true)]), &[1]).unwrap();
+        assert_eq!(why, "no other replicas are in sync, and one is needed");
+    }
+
+    #[test]
+    fn learner_does_not_count_towards_quorum() {
+        let learner = group(&[(1, true, false, true), (2, false, false, true)]);
+        assert!(without(&learner, &[1]).is_some());
+    }
+}

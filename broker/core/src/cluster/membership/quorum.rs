@@ -1,0 +1,74 @@
+//! The metadata leader's report on the replicas of the metadata group.
+
+use highwater_proto::internal::{DescribeQuorumResponse, QuorumReplica};
+
+use crate::cluster::node::Node;
+use crate::cluster::{METADATA_GROUP, NodeId};
+use crate::error::BrokerError;
+use crate::replica::ReplicaPosition;
+
+/// The feature level from which a node supports `DescribeQuorum`.
+const DESCRIBE_QUORUM_LEVEL: u32 = 6;
+
+impl Node {
+    /// Returns the node that can describe the metadata group: its leader.
+    #[doc(hidden)]
+    pub fn quorum_reporter(&self) -> Result<NodeId, BrokerError> {
+        let leader = self.metadata_leader();
+        if leader == 0 || !self.is_alive(leader) {
+            return Err(BrokerError::NotLeader { leader: None });
+        }
+        if leader != self.id() && self.inner.peers.level(leader) < DESCRIBE_QUORUM_LEVEL {
+            let what = "describing a metadata group whose leader has not been upgraded";
+            return Err(BrokerError::Unimplemented { what });
+        }
+        Ok(leader)
+    }
+
+    /// Handles `NodeService.DescribeQuorum`. Fails unless this node can confirm that it leads the
+    /// metadata group.
+    #[doc(hidden)]
+    pub async fn describe_led_quorum(&self) -> Result<DescribeQuorumResponse, BrokerError> {
+        let leader = self.replica(METADATA_GROUP).ok_or(BrokerError::NotLeader { leader: None })?;
+        let progress = leader.confirmed_progress().await?;
+        let (metadata, now_ms) = (self.metadata(), self.inner.deps.clock.wall_ms());
+        let describe = |position: &ReplicaPosition| {
+            let node = metadata.nodes.get(&position.node);
+            let directory = node.filter(|node| {
+                node.metadata_replica_id == position.replica && !node.awaits_directory
+            });
+            let silence_ms = if position.node == self.id() {
+                Some(0)
+            } else {
+                let silence = self.inner.peers.silence(position.node);
+                silence.and_then(|time| i64::try_from(time.as_millis()).ok())
+            };
+            let last_seen_ms = silence_ms.map(|silence_ms| now_ms - silence_ms);
+            // A replica that lags was caught up until the first entry that it lacks was appended.
+            let complete_until_ms = position.last_index.and_then(|index| {
+                if index < progress.last_index {
+                    leader.append_time_ms(index + 1)
+                } else {
+                    Some(now_ms)
+                }
+            });
+            QuorumReplica {
+                node_id: position.node,
+                incarnation: directory.map(|node| node.incarnation.clone()).unwrap_or_default(),
+                internal_address: node.map(|it| it.internal_address.clone()).unwrap_or_default(),
+                is_voter: position.is_voter,
+                last_index: position.last_index,
+                last_seen_ms,
+                last_caught_up_ms: complete_until_ms.zip(last_seen_ms).map(|(a, b)| a.min(b)),
+            }
+        };
+        let mut replicas: Vec<_> = progress.replicas.iter().map(describe).collect();
+        replicas.sort_by_key(|replica| replica.node_id);
+        Ok(DescribeQuorumResponse {
+            leader_node_id: self.id(),
+            leader_epoch: progress.term,
+            committed_index: progress.committed_index,
+            replicas,
+        })
+    }
+}

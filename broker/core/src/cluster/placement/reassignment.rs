@@ -1,0 +1,302 @@
+//! Executes partition reassignments: changes the Raft configuration of each group that this node
+//! leads until it matches the target in the metadata.
+//!
+//! It keeps no state of its own, so a new leader continues where the old one stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{FinishReassignment, ReassignPartition};
+use tokio::sync::Semaphore;
+
+use super::desired_replicas;
+use crate::cluster::membership::majority::format_list;
+use crate::cluster::node::Node;
+use crate::cluster::proposals::commands::command;
+use crate::cluster::{GroupId, NodeId, ReplicaId};
+use crate::error::BrokerError;
+use crate::replica::{PartitionHandle, Step};
+
+/// How long a failing quorum check is retried before it is reported.
+const QUORUM_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval between checks for reassignments, and between the steps of one.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Node {
+    /// Executes reassignments until the node stops.
+    pub(crate) async fn move_loop(self) {
+        // Bound the network and disk load.
+        let slots = Semaphore::new(usize::try_from(self.inner.config.moves_max).unwrap_or(1));
+        let mut in_progress = BTreeSet::new();
+        let mut moves = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                () = self.inner.cancel.cancelled() => return,
+                () = tokio::time::sleep(POLL_INTERVAL) => {
+                    for group in self.led_groups_being_reassigned() {
+                        if in_progress.insert(group) {
+                            moves.push(self.move_while_leading(group, &slots));
+                        }
+                    }
+                }
+                Some(group) = moves.next() => {
+                    in_progress.remove(&group);
+                }
+            }
+        }
+    }
+
+    /// Returns the groups that this node leads and that are being reassigned.
+    fn led_groups_being_reassigned(&self) -> Vec<GroupId> {
+        let metadata = self.metadata();
+        let leads = |group: &GroupId| self.engine().get(*group).is_some_and(|r| r.is_leader());
+        metadata.topics.moving().filter(leads).collect()
+    }
+
+    async fn move_while_leading(&self, group: GroupId, slots: &Semaphore) -> GroupId {
+        let Ok(_slot) = slots.acquire().await else { return group };
+        loop {
+            match self.move_one_step(group).await {
+                Ok(true) => tokio::time::sleep(POLL_INTERVAL).await,
+                Ok(false) => return group,
+                Err(error) => {
+                    tracing::debug!(group, %error, "a reassignment step failed; retrying");
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+            }
+        }
+    }
+
+    /// Takes one step of a reassignment. Returns false to free its concurrency slot, if this node
+    /// has nothing left to do or the move must wait for a dead node.
+    async fn move_one_step(&self, group: GroupId) -> Result<bool, BrokerError> {
+        if self.has_abandoned_metadata() {
+            return Ok(false);
+        }
+        let metadata = self.metadata();
+        let Some(partition) = metadata.topics.partition(group).filter(|p| !p.target.is_empty())
+        else {
+            return Ok(false);
+        };
+        let Some(replica) = self.engine().get(group).filter(|r| r.is_leader()) else {
+            return Ok(false);
+        };
+        let target: BTreeMap<u64, u64> = partition.target.iter().copied().collect();
+        let step = replica.step_towards(&target, &BTreeMap::new());
+        let members = replica.members();
+        let is_up = |id| members.nodes.get(&id).is_some_and(|on| self.is_alive(*on));
+        match next_action(step, is_up) {
+            MoveAction::Wait => {}
+            MoveAction::Yield => return Ok(false),
+            MoveAction::Execute(step) => self.execute_step(group, &replica, step).await?,
+            MoveAction::Finish => {
+                // The target may have been abandoned and chosen again since this leader was
+                // deposed. Its stale membership would then match the target, and finishing would
+                // delete current members. Only a commit proves leadership.
+                replica.commit_barrier().await?;
+                if replica.step_towards(&target, &BTreeMap::new()) != Step::Done {
+                    return Ok(true);
+                }
+                let finish =
+                    FinishReassignment { group_id: group, reassignments: partition.reassignments };
+                self.propose_metadata(command(Command::FinishReassignment(finish))).await?;
+                tracing::info!(group, "partition reassignment finished");
+                if let Some((_, preferred)) = partition.target.first()
+                    && self.accepts_leadership(*preferred).await
+                {
+                    // Leader balancing retries if this fails.
+                    let _ = replica.transfer_leadership(*preferred).await;
+                }
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Executes a configuration step on a group that this node leads.
+    pub(crate) async fn execute_step(
+        &self,
+        group: GroupId,
+        replica: &PartitionHandle,
+        step: Step,
+    ) -> Result<(), BrokerError> {
+        match step {
+            Step::Change(change) => {
+                tracing::info!(group, ?change, "changing the members of a group");
+                replica.change_members(change).await?;
+            }
+            Step::Transfer(to) => replica.transfer_to(to).await,
+            Step::Wait(_) | Step::Done => {}
+        }
+        Ok(())
+    }
+
+    /// Reassigns a partition to `nodes`, preferred leader first; an empty list keeps the current
+    /// nodes. Replicas on the nodes in `replace` have lost their data and are replaced. Returns
+    /// once the target is committed, before data has moved.
+    pub async fn reassign_partition(
+        &self,
+        topic: &str,
+        partition: u32,
+        nodes: Vec<NodeId>,
+        replace: Vec<NodeId>,
+    ) -> Result<(), BrokerError> {
+        let view = self.shared_member_view()?;
+        let Some(found) = view.topics.get(topic) else {
+            return Err(self.unknown_topic(topic));
+        };
+        let partition_view =
+            usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
+        let Some(partition_view) = partition_view else {
+            return Err(BrokerError::UnknownPartition {
+                topic: topic.to_owned(),
+                partition,
+                partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
+            });
+        };
+        let current = if partition_view.target.is_empty() {
+            &partition_view.replicas
+        } else {
+            &partition_view.target
+        };
+        let holders: Vec<NodeId> = current.iter().map(|(_, node)| *node).collect();
+        let nodes = if nodes.is_empty() { holders.clone() } else { nodes };
+        if let Some(node) = replace.iter().find(|node| !nodes.contains(node)) {
+            let holders: Vec<String> = holders.iter().map(ToString::to_string).collect();
+            return Err(BrokerError::InvalidArgument {
+                field: "replace_node_ids".into(),
+                why: format!(
+                    "node {node} has no replica; the replicas are on nodes {}",
+                    holders.join(", ")
+                ),
+            });
+        }
+        self.check_destination(&holders, &nodes, &replace)?;
+        if !replace.is_empty()
+            && let Err(why) = self.check_quorum_with_retries(partition_view.group, &replace).await
+        {
+            return Err(BrokerError::InvalidArgument {
+                field: "replace_node_ids".into(),
+                why: format!(
+                    "{topic}/{partition} still needs its replica on node {}: {why}. Nothing was changed; 'cluster health --wait' \
+                     returns once the other replicas have caught up",
+                    format_list(&replace)
+                ),
+            });
+        }
+        let reassign = ReassignPartition {
+            group_id: partition_view.group,
+            desired_replicas: desired_replicas::after_move(partition_view, nodes.len()),
+            node_ids: nodes,
+            replace_node_ids: replace,
+            reassignments: partition_view.reassignments,
+        };
+        self.propose_metadata(command(Command::ReassignPartition(reassign))).await.map(drop)
+    }
+
+    /// Retries the quorum check briefly, because follower progress is unknown during an election
+    /// and just after a group is created.
+    pub(crate) async fn check_quorum_with_retries(
+        &self,
+        group: GroupId,
+        replace: &[NodeId],
+    ) -> Result<(), String> {
+        let clock = &self.inner.deps.clock;
+        let until = clock.monotonic() + QUORUM_CHECK_TIMEOUT;
+        loop {
+            let checked = self.check_quorum_without(group, replace).await;
+            if checked.is_ok() || clock.monotonic() >= until {
+                return checked;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Rejects a target that puts a new replica on a dead node, or has no live majority.
+    fn check_destination(
+        &self,
+        holders: &[NodeId],
+        nodes: &[NodeId],
+        replace: &[NodeId],
+    ) -> Result<(), BrokerError> {
+        let view = self.shared_view();
+        let reject =
+            |why: String| Err(BrokerError::InvalidArgument { field: "node_ids".into(), why });
+        let is_dead = |node: &NodeId| view.nodes.contains_key(node) && !self.is_alive(*node);
+        let is_new = |node: &&NodeId| !holders.contains(node) || replace.contains(node);
+        let dead: Vec<NodeId> = nodes.iter().filter(is_new).copied().filter(is_dead).collect();
+        if !dead.is_empty() {
+            return reject(format!(
+                "node {} is unreachable, and a new replica there would never be ready; start it first, or choose another node",
+                format_list(&dead)
+            ));
+        }
+        let alive = nodes.iter().filter(|node| !is_dead(node)).count();
+        if alive <= nodes.len() / 2 {
+            let dead: Vec<NodeId> = nodes.iter().copied().filter(is_dead).collect();
+            return reject(format!(
+                "node {} is unreachable: {alive} of {} replicas would be alive, which is not a majority, and nothing could be published; \
+                 choose other nodes",
+                format_list(&dead),
+                nodes.len()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Proposes a reassignment. Returns false if the partition has been reassigned or deleted since
+    /// it was read.
+    pub(crate) async fn propose_reassignment(
+        &self,
+        group_id: GroupId,
+        reassignments: u64,
+        node_ids: Vec<NodeId>,
+    ) -> Result<bool, BrokerError> {
+        let reassign =
+            ReassignPartition { group_id, node_ids, reassignments, ..Default::default() };
+        match self.propose_metadata(command(Command::ReassignPartition(reassign))).await {
+            Ok(_) => Ok(true),
+            Err(BrokerError::InvalidArgument { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The next action for a reassignment in progress.
+#[derive(Debug, PartialEq)]
+enum MoveAction {
+    /// Execute this step.
+    Execute(Step),
+    /// Wait for the new replicas to catch up.
+    Wait,
+    /// Free the concurrency slot until a dead node returns.
+    Yield,
+    /// The target configuration has been reached.
+    Finish,
+}
+
+fn next_action(step: Step, is_up: impl Fn(ReplicaId) -> bool) -> MoveAction {
+    match step {
+        Step::Wait(behind) if behind.iter().all(|id| is_up(*id)) => MoveAction::Wait,
+        Step::Wait(_) => MoveAction::Yield,
+        Step::Done => MoveAction::Finish,
+        step @ (Step::Change(_) | Step::Transfer(_)) => MoveAction::Execute(step),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn move_waiting_for_dead_node_frees_its_slot() {
+        let is_up = |id| id != 3;
+        assert_eq!(next_action(Step::Wait(vec![1, 2]), is_up), MoveAction::Wait);
+        assert_eq!(next_action(Step::Wait(vec![2, 3]), is_up), MoveAction::Yield);
+        assert_eq!(next_action(Step::Transfer(2), is_up), MoveAction::Execute(Step::Transfer(2)));
+        assert_eq!(next_action(Step::Done, is_up), MoveAction::Finish);
+    }
+}

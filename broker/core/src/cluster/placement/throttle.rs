@@ -1,0 +1,167 @@
+//! Limits the rate at which reassignments copy data, with Kafka's settings (KIP-73, ADR 34).
+//!
+//! Nodes have the rates, and topics list the replicas that they apply to. Only new replicas that do
+//! not vote yet are throttled, so a throttle never delays a commit.
+
+mod rates;
+mod shaper;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{PeerBatch, SetReplicationRates};
+
+use self::rates::Side;
+pub use self::rates::{RATE_KEYS, ReplicationRates};
+pub(crate) use self::shaper::Shaper;
+use self::shaper::{Limit, ShapingPlan};
+use crate::cluster::metadata::Metadata;
+use crate::cluster::node::Node;
+use crate::cluster::proposals::commands::command;
+use crate::cluster::{GroupId, NodeId};
+use crate::error::BrokerError;
+
+/// The feature level from which rates are stored.
+pub(crate) const THROTTLE_LEVEL: u32 = 6;
+/// Interval at which held messages are released.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Node {
+    /// Returns the rates of all nodes.
+    #[doc(hidden)]
+    pub fn replication_rates(&self) -> ReplicationRates {
+        self.metadata().replication_rates.clone()
+    }
+
+    /// Changes the rates of a node, or the defaults of all nodes.
+    #[doc(hidden)]
+    pub async fn set_replication_rates(
+        &self,
+        change: SetReplicationRates,
+    ) -> Result<(), BrokerError> {
+        // Kafka's tool clears the rates after every reassignment, also during an upgrade.
+        if change.set.is_empty() && self.metadata().feature_level < THROTTLE_LEVEL {
+            return Ok(());
+        }
+        self.propose_metadata(command(Command::SetReplicationRates(change))).await.map(drop)
+    }
+
+    /// Releases throttled messages until the node stops.
+    pub(crate) async fn throttle_loop(self) {
+        let mut changes = self.inner.metadata.applied.subscribe();
+        loop {
+            let metadata = changes.borrow_and_update().clone();
+            let plan = self.shaping_plan(&metadata);
+            let now = self.inner.deps.clock.monotonic();
+            self.inner.shaper.release(plan, now, |node, message| {
+                let batch = PeerBatch { messages: vec![message], ..PeerBatch::default() };
+                // Raft detects a lost message, and sends its entries again.
+                self.inner.deps.streams.send(node, batch);
+            });
+            let may_throttle =
+                !metadata.replication_rates.is_empty() && metadata.topics.moving().next().is_some();
+            tokio::select! {
+                changed = changes.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(RELEASE_INTERVAL), if may_throttle => {}
+                () = self.inner.cancel.cancelled() => return,
+            }
+        }
+    }
+
+    /// Returns the limits on what this node sends. It includes partitions that the node only
+    /// follows, so that the limits already apply when it wins an election.
+    fn shaping_plan(&self, metadata: &Metadata) -> ShapingPlan {
+        let mut plan = ShapingPlan::default();
+        if metadata.replication_rates.is_empty() {
+            return plan;
+        }
+        let view = self.shared_view();
+        // The rate of each receiving node, and the leaders that share it.
+        let mut receivers: BTreeMap<NodeId, (u64, BTreeSet<NodeId>)> = BTreeMap::new();
+        for group in metadata.topics.moving() {
+            let Some(partition) = metadata.topics.partition(group) else { continue };
+            let members = self.engine().get(group).map(|replica| replica.members());
+            let leader_rate = rate(metadata, Side::Leader, group, self.id());
+            plan.rates.extend(leader_rate.map(|rate| (Limit::Sending, rate)));
+            for &(replica, node) in
+                partition.target.iter().filter(|it| !partition.replicas.contains(it))
+            {
+                let mut limits: Vec<Limit> = leader_rate.iter().map(|_| Limit::Sending).collect();
+                if let Some(rate) = rate(metadata, Side::Follower, group, node) {
+                    let (_, leaders) = receivers.entry(node).or_insert((rate, BTreeSet::new()));
+                    leaders.extend(view.leaders.get(&group).map(|(leader, _)| *leader));
+                    limits.push(Limit::Receiving(node));
+                }
+                let is_new = members.as_ref().is_some_and(|it| !it.voters.contains(&replica));
+                if is_new && !limits.is_empty() {
+                    plan.flows.insert((group, replica), limits);
+                }
+            }
+        }
+        let shares = receivers.into_iter().map(|(node, (rate, leaders))| {
+            (Limit::Receiving(node), rate / leaders.len().max(1) as u64)
+        });
+        plan.rates.extend(shares);
+        plan
+    }
+
+    /// Waits for as long as fetching `bytes` of compacted segments from a node takes at the
+    /// throttled rate, which is shared by the number of `transfers`.
+    pub(crate) async fn pace_transfer(
+        &self,
+        group: GroupId,
+        from: NodeId,
+        bytes: u64,
+        transfers: impl Fn() -> usize,
+    ) {
+        let mut unpaid = u128::from(bytes) * 1_000;
+        // The rate is read again after each interval, because an operator may raise it.
+        while let Some(rate) = self.transfer_rate(group, from).filter(|_| unpaid > 0) {
+            let share = u128::from(rate).div_ceil(transfers().max(1) as u128);
+            let millis = unpaid.div_ceil(share.max(1)).min(RELEASE_INTERVAL.as_millis());
+            tokio::time::sleep(Duration::from_millis(u64::try_from(millis).unwrap_or(0))).await;
+            unpaid = unpaid.saturating_sub(share * millis);
+        }
+    }
+
+    fn transfer_rate(&self, group: GroupId, from: NodeId) -> Option<u64> {
+        let metadata = self.metadata();
+        let partition = metadata.topics.partition(group)?;
+        let own = (partition.assigned_to(self.id())?, self.id());
+        if !partition.target.contains(&own) || partition.replicas.contains(&own) {
+            return None;
+        }
+        let sending = rate(&metadata, Side::Leader, group, from);
+        sending.into_iter().chain(rate(&metadata, Side::Follower, group, self.id())).min()
+    }
+}
+
+/// Returns the bytes per second that apply to a partition's replica on `node`, if it is throttled.
+fn rate(metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {
+    let (topic, number, _) = metadata.topics.locate(group)?;
+    let rate = metadata.replication_rates.effective(node, side.rate_key())?;
+    is_listed(topic.config.get(side.replicas_key())?, number, node).then_some(rate)
+}
+
+/// Whether a list of `PARTITION:NODE` pairs, or `*`, includes a replica.
+fn is_listed(list: &str, partition: u32, node: NodeId) -> bool {
+    let parse = |item: &str| {
+        let (partition, node) = item.split_once(':')?;
+        Some((partition.parse().ok()?, node.parse().ok()?))
+    };
+    list.split(',').map(str::trim).any(|item| item == "*" || parse(item) == Some((partition, node)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_names_replicas_by_partition_and_node() {
+        assert!(is_listed("*", 4, 2) && is_listed("0:1, 4:2", 4, 2));
+        for list in ["", "2:4", "4:21", "14:2", "4"] {
+            assert!(!is_listed(list, 4, 2), "{list}");
+        }
+    }
+}

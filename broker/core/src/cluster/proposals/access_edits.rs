@@ -1,0 +1,36 @@
+//! Proposes edits of users, rules and quotas, in the form that the cluster's feature level allows.
+
+use highwater_proto::internal::edit_access::Edit;
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{EditAccess, RightImage};
+
+use super::commands::{command, require_level};
+use crate::access::rights::is_native_type;
+use crate::cluster::metadata::CHECKED_COMMANDS_LEVEL;
+use crate::cluster::node::Node;
+use crate::error::BrokerError;
+
+/// The feature level that rules on queues and subjects need.
+const NATIVE_RULES_LEVEL: u32 = 6;
+
+impl Node {
+    /// Applies an edit, and returns the rules that it removed by name or by filter.
+    #[doc(hidden)]
+    pub async fn edit_access(&self, edit: Edit) -> Result<Vec<RightImage>, BrokerError> {
+        if self.shared_member_view()?.feature_level >= CHECKED_COMMANDS_LEVEL {
+            let edit = Command::EditAccess(EditAccess { edit: Some(edit) });
+            return Ok(self.propose_metadata(command(edit)).await?.removed_rules);
+        }
+        // Below this level the state machine stores a precomputed change, not the edit. Concurrent
+        // edits are then safe only if they go through the same node.
+        let _one_at_a_time = self.inner.metadata.access_edit.lock().await;
+        self.confirm_metadata().await?;
+        let (_, change) = self.shared_view().access.edited(&edit)?;
+        if change.rights.iter().any(|rule| is_native_type(rule.kind)) {
+            require_level(NATIVE_RULES_LEVEL, self.feature_level())?;
+        }
+        let removed_rules = change.removed_rights.clone();
+        self.propose_metadata(command(Command::ChangeAccess(change))).await?;
+        Ok(removed_rules)
+    }
+}

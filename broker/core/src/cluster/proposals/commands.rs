@@ -1,0 +1,563 @@
+//! Proposes metadata commands: finds the metadata leader, retries, and waits until the command is
+//! applied locally. `metadata` defines what each command does.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_proto::dependents::Impact;
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{
+    self, Authorization, MetadataCommand, MetadataOutcome, PartitionPlacement,
+    ProposeMetadataRequest, RequestId, TopicLimits,
+};
+use prost::Message;
+
+use crate::cluster::metadata::log_history::LOG_HISTORY_LEVEL;
+use crate::cluster::metadata::{CHECKED_COMMANDS_LEVEL, REJECTED_TOPICS_LEVEL, REQUEST_EXPIRED};
+use crate::cluster::node::Node;
+use crate::cluster::peer::PeerError;
+use crate::cluster::placement::throttle::THROTTLE_LEVEL;
+use crate::cluster::placement::{self, Loads};
+use crate::cluster::settings::group_config::GROUP_CONFIG_LEVEL;
+use crate::cluster::settings::names::check_topic_name;
+use crate::cluster::view::TopicView;
+use crate::cluster::view::queues::QUEUES_LEVEL;
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId, QueueOrder};
+use crate::error::{Argument, BrokerError, CapacityLimit, QueueErrorKind, check_feature_level};
+
+/// Timeout for a request to the metadata group.
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for a new topic's leader elections. The topic is created even if they time out.
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
+const ANNOUNCEMENT_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// Backoff between attempts to reach the metadata leader.
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// Number of producer ids in one lease.
+const PRODUCER_IDS_PER_LEASE: u32 = 1_000;
+
+impl Node {
+    /// Returns a handle whose metadata commands are applied only while `authorization` holds.
+    #[doc(hidden)]
+    pub fn authorized_by(&self, authorization: Option<Authorization>) -> Self {
+        Self { inner: Arc::clone(&self.inner), authorization: authorization.map(Arc::new) }
+    }
+
+    /// Adds the preconditions that the state machine checks before applying the command.
+    fn add_checks(&self, command: &mut MetadataCommand) {
+        let metadata = self.metadata();
+        if metadata.feature_level < CHECKED_COMMANDS_LEVEL {
+            return;
+        }
+        if let Some(authorization) = &self.authorization {
+            command.authorization = Some(Authorization::clone(authorization));
+        }
+        if let Some(Command::CreateTopic(_) | Command::AddPartitions(_)) = command.command {
+            let config = &self.inner.config;
+            let (topics_max, partitions_max) = (config.topics_max, config.partitions_max);
+            command.limits = Some(TopicLimits { topics_max, partitions_max });
+        }
+        if let Some(Command::DeleteTopic(delete)) = &command.command
+            && let Some(topic) = metadata.topics.get(&delete.name)
+        {
+            let raft_groups = topic.partitions.iter().map(|partition| partition.group);
+            command.last_leader_epoch = self.inner.leadership.highest_term(raft_groups);
+        }
+        // These commands need a request id to be applied only once. The others are idempotent, but
+        // need an id if they carry an authorization: if the permission were revoked before a retry,
+        // the retry would fail although the command had been applied.
+        let needs_id = matches!(
+            command.command,
+            Some(
+                Command::EditAccess(_)
+                    | Command::UpdateTopic(_)
+                    | Command::AdmitNode(_)
+                    | Command::SetGroupConfig(_)
+                    | Command::DrainNode(_)
+                    | Command::SetReplicationRates(_)
+                    | Command::CreateQueue(_)
+                    | Command::UpdateQueue(_)
+                    | Command::DeleteQueue(_)
+            )
+        );
+        if needs_id || command.authorization.is_some() {
+            let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+            let (after_index, nonce) = (metadata.applied_index, high ^ low);
+            command.request_id = Some(RequestId { after_index, nonce });
+        }
+    }
+
+    /// Proposes a command through the metadata leader, and waits until this node has applied it. A
+    /// rejection by the state machine becomes the matching [`BrokerError`].
+    pub async fn propose_metadata(
+        &self,
+        mut command: MetadataCommand,
+    ) -> Result<MetadataOutcome, BrokerError> {
+        let cluster_level = self.metadata().feature_level;
+        check_level(&command, needed_level, cluster_level)?;
+        self.add_checks(&mut command);
+        let attempt = async {
+            loop {
+                let requested_at = self.inner.deps.clock.monotonic();
+                match self.try_propose(&command).await {
+                    Ok(outcome) => return (outcome, requested_at),
+                    Err(error) => {
+                        tracing::debug!(%error, "the metadata group did not respond; retrying");
+                        tokio::time::sleep(RETRY_BACKOFF).await;
+                    }
+                }
+            }
+        };
+        let (outcome, requested_at) = tokio::time::timeout(COMMAND_TIMEOUT, attempt)
+            .await
+            .map_err(|_| BrokerError::NotReady {
+                why: "the metadata group has no leader; a majority of the nodes must be up".into(),
+            })?;
+        if matches!(outcome.reason.as_str(), "TOPIC_EXISTS" | "QUEUE_EXISTS") {
+            // The loser of a race then uses what the winner created. Other rejections do not
+            // wait, because a removed node never applies them.
+            self.wait_applied(outcome.applied_index).await?;
+        }
+        let outcome = outcome_to_result(outcome, &command)?;
+        self.wait_applied(outcome.applied_index).await?;
+        self.record_confirmation(requested_at);
+        Ok(outcome)
+    }
+
+    /// Makes one attempt. Every error is retriable.
+    async fn try_propose(&self, command: &MetadataCommand) -> Result<MetadataOutcome, BrokerError> {
+        let leader = self.metadata_leader();
+        if leader == self.id() {
+            return self.propose_metadata_here(command.clone()).await;
+        }
+        let view = self.shared_view();
+        let Some(node) = view.nodes.get(&leader) else {
+            return Err(BrokerError::NotLeader { leader: None });
+        };
+        let request = ProposeMetadataRequest { command: Some(command.clone()) };
+        let response =
+            self.inner.deps.calls.propose_metadata(&node.internal_address, request).await;
+        match response {
+            Ok(response) => Ok(response.outcome.unwrap_or_default()),
+            Err(error @ (PeerError::Unreachable { .. } | PeerError::Refused { .. })) => {
+                Err(BrokerError::NotReady { why: error.to_string() })
+            }
+        }
+    }
+
+    /// Proposes a command without forwarding it, for `NodeService.ProposeMetadata`. Fails with
+    /// `NotLeader` unless this node is the metadata leader. The outcome may be a rejection by the
+    /// state machine.
+    pub async fn propose_metadata_here(
+        &self,
+        command: MetadataCommand,
+    ) -> Result<MetadataOutcome, BrokerError> {
+        let Some(replica) = self.replica(METADATA_GROUP) else {
+            return Err(BrokerError::NotReady { why: self.inner.membership.waiting_reason() });
+        };
+        let is_recovery = matches!(command.command, Some(Command::RecoverMetadata(_)));
+        if self.has_abandoned_metadata() && !is_recovery {
+            return Err(BrokerError::NotReady { why: "the metadata is being recovered".into() });
+        }
+        let outcome = replica.command(command.encode_to_vec().into()).await?;
+        MetadataOutcome::decode(outcome).map_err(|error| BrokerError::Internal(error.to_string()))
+    }
+
+    pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), BrokerError> {
+        let mut view = self.inner.metadata.applied.subscribe();
+        let applied = view.wait_for(|metadata| metadata.applied_index >= index);
+        // `wait_for` returns a read guard. Drop it before reading the metadata again: a waiting
+        // writer blocks new readers.
+        let is_applied =
+            tokio::time::timeout(COMMAND_TIMEOUT, applied).await.is_ok_and(|seen| seen.is_ok());
+        match is_applied {
+            true => {
+                self.refresh_view();
+                Ok(())
+            }
+            false => Err(BrokerError::NotReady {
+                why: "the change was committed, but this node is behind and has not applied it yet"
+                    .into(),
+            }),
+        }
+    }
+
+    /// Creates a topic and waits until its partitions have leaders. A `replication_factor` of 0
+    /// selects the default. The caller must have validated `config`.
+    pub async fn create_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+        replication_factor: u32,
+        config: BTreeMap<String, String>,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        self.create_assigned_topic(name, partitions, replication_factor, Vec::new(), config).await
+    }
+
+    /// Creates a topic. `assignment` has each partition's first nodes, or is empty.
+    #[doc(hidden)]
+    pub async fn create_assigned_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+        replication_factor: u32,
+        assignment: Vec<Vec<NodeId>>,
+        config: BTreeMap<String, String>,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        let create = self.place_topic(name, partitions, replication_factor, assignment)?;
+        self.propose_topic(internal::CreateTopic { config, ..create }).await
+    }
+
+    /// Creates a topic on first use, with the default settings. Fails with `UnknownTopic` after
+    /// [`Self::reject_topic`].
+    #[doc(hidden)]
+    pub async fn auto_create_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        // The state machine makes the binding check. This early one only keeps a client's retries
+        // out of the metadata log.
+        if self.metadata().rejected_topics.contains_key(name) {
+            return Err(BrokerError::UnknownTopic { topic: name.to_owned() });
+        }
+        let create = self.place_topic(name, partitions, 0, Vec::new())?;
+        self.propose_topic(internal::CreateTopic { is_automatic: true, ..create }).await
+    }
+
+    /// Prevents a topic from being created on first use, until it has been created explicitly.
+    #[doc(hidden)]
+    pub async fn reject_topic(&self, name: &str) -> Result<(), BrokerError> {
+        let reject = internal::RejectTopic { name: name.to_owned() };
+        self.propose_metadata(command(Command::RejectTopic(reject))).await.map(drop)
+    }
+
+    async fn propose_topic(
+        &self,
+        create: internal::CreateTopic,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        let name = create.name.clone();
+        self.propose_metadata(command(Command::CreateTopic(create))).await?;
+        self.wait_for_leaders(&name).await
+    }
+
+    /// Validates a new topic and chooses the nodes of its replicas.
+    fn place_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+        replication_factor: u32,
+        assignment: Vec<Vec<NodeId>>,
+    ) -> Result<internal::CreateTopic, BrokerError> {
+        let partitions = partitions.max(1);
+        let replication_factor = self.check_new_topic(name, partitions, replication_factor)?;
+        let metadata = self.metadata();
+        let nodes = self.eligible_nodes(&metadata);
+        let loads = Loads::new(&nodes, &metadata.topics);
+        let placed = placement::complete(&nodes, loads, assignment, partitions, replication_factor);
+        Ok(internal::CreateTopic {
+            name: name.to_owned(),
+            id: uuid::Uuid::new_v4().to_string(),
+            placements: placed.into_iter().map(|nodes| PartitionPlacement { nodes }).collect(),
+            ..Default::default()
+        })
+    }
+
+    /// Validates a new topic and returns its replication factor. 0 selects the default.
+    #[doc(hidden)]
+    pub fn check_new_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+        replication_factor: u32,
+    ) -> Result<usize, BrokerError> {
+        check_topic_name(name)?;
+        if self.shared_member_view()?.topics.contains_key(name) {
+            return Err(BrokerError::TopicExists { topic: name.to_owned() });
+        }
+        self.check_limits(partitions)?;
+        self.check_replication_factor(replication_factor)
+    }
+
+    /// Returns the number of replicas for a replication factor. 0 selects the default.
+    pub(crate) fn check_replication_factor(
+        &self,
+        replication_factor: u32,
+    ) -> Result<usize, BrokerError> {
+        let active = self.eligible_nodes(&self.metadata()).racks.len();
+        match usize::try_from(replication_factor).unwrap_or(usize::MAX) {
+            0 => {
+                let default = self.inner.config.default_replication_factor;
+                Ok(usize::try_from(default).unwrap_or(1).clamp(1, active.max(1)))
+            }
+            requested if requested <= active => Ok(requested),
+            requested => Err(BrokerError::InvalidArgument {
+                field: Argument::ReplicationFactor.name().into(),
+                why: format!(
+                    "{requested} replicas need at least {requested} nodes; this cluster has {active} active"
+                ),
+            }),
+        }
+    }
+
+    /// Grows a topic to `partitions` partitions and waits until they have leaders. Existing records
+    /// stay in place, but keys map to different partitions afterwards.
+    pub async fn add_partitions(
+        &self,
+        name: &str,
+        partitions: u32,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        self.add_assigned_partitions(name, partitions, Vec::new()).await
+    }
+
+    /// Grows a topic. `assignment` has each new partition's first nodes, or is empty.
+    #[doc(hidden)]
+    pub async fn add_assigned_partitions(
+        &self,
+        name: &str,
+        partitions: u32,
+        assignment: Vec<Vec<NodeId>>,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        let view = self.shared_member_view()?;
+        let Some(topic) = view.topics.get(name) else { return Err(self.unknown_topic(name)) };
+        let current = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+        let added = check_partitions(topic, partitions)?;
+        if added == 0 {
+            return Ok(Arc::clone(topic));
+        }
+        if !assignment.is_empty() && assignment.len() != added as usize {
+            return Err(BrokerError::InvalidArgument {
+                field: Argument::Partitions.name().into(),
+                why: format!("topic '{name}' has {current} partitions now; refresh and retry"),
+            });
+        }
+        self.check_partitions_limit(added)?;
+        let metadata = self.metadata();
+        let nodes = self.eligible_nodes(&metadata);
+        let replica_counts =
+            topic.partitions.iter().map(|partition| partition.target_nodes().count());
+        let replicas = replica_counts.max().unwrap_or(1).clamp(1, nodes.racks.len());
+        let loads = Loads::new(&nodes, &metadata.topics);
+        let placed = placement::complete(&nodes, loads, assignment, added, replicas);
+        let add = internal::AddPartitions {
+            name: name.to_owned(),
+            id: topic.id.clone(),
+            partitions: current,
+            placements: placed.into_iter().map(|nodes| PartitionPlacement { nodes }).collect(),
+        };
+        self.propose_metadata(command(Command::AddPartitions(add))).await?;
+        let queues = view.queues.of_topic(&topic.id);
+        for queue in queues.iter().filter(|queue| queue.settings.order != QueueOrder::None) {
+            tracing::warn!(topic = name, "{}", Impact::OrderBreaks(&queue.name));
+        }
+        self.wait_for_leaders(name).await
+    }
+
+    fn check_limits(&self, partitions: u32) -> Result<(), BrokerError> {
+        let limit = self.inner.config.topics_max;
+        let topics = self.metadata().topics.len();
+        if topics >= usize::try_from(limit).unwrap_or(usize::MAX) {
+            return Err(CapacityLimit::Topics.exceeded(limit.to_string()));
+        }
+        self.check_partitions_limit(partitions)
+    }
+
+    fn check_partitions_limit(&self, added: u32) -> Result<(), BrokerError> {
+        let limit = self.inner.config.partitions_max;
+        let total = self.metadata().topics.partition_count() as u64 + u64::from(added);
+        if total > u64::from(limit) {
+            return Err(CapacityLimit::Partitions.exceeded(limit.to_string()));
+        }
+        Ok(())
+    }
+
+    async fn wait_for_leaders(&self, name: &str) -> Result<Arc<TopicView>, BrokerError> {
+        let mut view = self.watch_shared_view();
+        let all_have_leaders = view.wait_for(|view| {
+            view.topics.get(name).is_some_and(|topic| {
+                topic.partitions.iter().all(|p| view.leaders.contains_key(&p.group))
+            })
+        });
+        let all_announced = async {
+            drop(all_have_leaders.await);
+            // A local replica can learn of its leader before the leader's announcement arrives.
+            while !self.has_in_sync_sets(name) {
+                tokio::time::sleep(ANNOUNCEMENT_POLL_INTERVAL).await;
+            }
+        };
+        // The topic exists even if its leaders take longer; clients try again.
+        let _ = tokio::time::timeout(LEADERS_TIMEOUT, all_announced).await;
+        let topic = self.shared_view().topics.get(name).cloned();
+        topic.ok_or_else(|| BrokerError::UnknownTopic { topic: name.to_owned() })
+    }
+
+    /// Allocates a producer id that is unique in the cluster.
+    pub async fn allocate_producer_id(&self) -> Result<i64, BrokerError> {
+        let mut unused_ids = self.inner.metadata.producer_ids.lock().await;
+        // Discard ids leased before a topic deletion or recovery: a new producer with such an id
+        // would be mistaken for one whose state was lost.
+        if unused_ids.0 >= unused_ids.1
+            || unused_ids.0 < self.metadata().log_history.highest_floor()
+        {
+            let count = PRODUCER_IDS_PER_LEASE;
+            let lease = internal::LeaseProducerIds { node_id: self.id(), count };
+            let outcome = self.propose_metadata(command(Command::LeaseProducerIds(lease))).await?;
+            *unused_ids = (outcome.first_producer_id, outcome.first_producer_id + i64::from(count));
+        }
+        unused_ids.0 += 1;
+        Ok(unused_ids.0 - 1)
+    }
+
+    /// Whether a producer may have written to a log of `topic` that was since deleted or truncated.
+    #[doc(hidden)]
+    pub fn may_have_lost_producer(&self, topic: &str, producer_id: i64) -> bool {
+        self.metadata().may_have_lost_producer(topic, producer_id)
+    }
+
+    /// Records that a partition is about to be truncated to `end_offset`, so that coordinators
+    /// rewind committed offsets before new events reuse them. Does nothing during an upgrade.
+    pub(crate) async fn record_recovery(
+        &self,
+        group_id: GroupId,
+        leader_epoch: u64,
+        end_offset: u64,
+    ) -> Result<(), BrokerError> {
+        if self.metadata().feature_level < LOG_HISTORY_LEVEL {
+            return Ok(());
+        }
+        let record = internal::RecordRecovery { group_id, leader_epoch, end_offset };
+        self.propose_metadata(command(Command::RecordRecovery(record))).await.map(drop)
+    }
+}
+
+/// Returns how many partitions to add to reach `requested`. Fails if the topic already has more.
+pub fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32, BrokerError> {
+    let current = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+    requested.checked_sub(current).ok_or_else(|| BrokerError::InvalidArgument {
+        field: Argument::Partitions.name().into(),
+        why: format!(
+            "topic '{}' has {current} partitions; the count cannot be reduced, because records would be lost",
+            topic.name
+        ),
+    })
+}
+
+/// Returns the cluster feature level at which all nodes understand a command. A new command, or a
+/// new field that a state machine must not ignore, requires a new level.
+fn needed_level(command: &Command) -> u32 {
+    match command {
+        Command::CreateTopic(_)
+        | Command::UpdateTopic(_)
+        | Command::DeleteTopic(_)
+        | Command::NodeStarted(_)
+        | Command::LeaseProducerIds(_)
+        | Command::ReassignPartition(_)
+        | Command::FinishReassignment(_)
+        | Command::JoinNode(_)
+        | Command::AdmitNode(_)
+        | Command::DrainNode(_)
+        | Command::RetireNode(_)
+        | Command::AddPartitions(_)
+        | Command::RaiseFeatureLevel(_) => 1,
+        // This command raises the level itself, because it cannot wait for the lost nodes.
+        Command::RecoverMetadata(_) => 1,
+        Command::GrantLease(_) | Command::EndLeases(_) => 2,
+        Command::ReplaceMetadataReplica(_) => 3,
+        Command::ChangeAccess(_) => 4,
+        Command::ForgetTopics(_) => 5,
+        Command::SetReplicationRates(_) => THROTTLE_LEVEL,
+        Command::SetGroupConfig(_) => GROUP_CONFIG_LEVEL,
+        Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
+        Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
+        Command::RejectTopic(_) => REJECTED_TOPICS_LEVEL,
+        Command::CreateQueue(_) | Command::UpdateQueue(_) | Command::DeleteQueue(_) => QUEUES_LEVEL,
+    }
+}
+
+/// Fails if the command needs a higher feature level than `cluster`. A level of 0 (no metadata yet)
+/// is treated as 1.
+fn check_level(
+    command: &MetadataCommand,
+    needed: fn(&Command) -> u32,
+    cluster: u32,
+) -> Result<(), BrokerError> {
+    require_level(command.command.as_ref().map_or(0, needed), cluster)
+}
+
+/// Fails with `NOT_READY` if an operation needs a higher feature level than `cluster`.
+pub fn require_level(needed: u32, cluster: u32) -> Result<(), BrokerError> {
+    check_feature_level("this operation", needed, cluster.max(1))
+}
+
+/// Wraps a command in the current envelope version.
+pub fn command(command: Command) -> MetadataCommand {
+    MetadataCommand { version: 1, command: Some(command), ..MetadataCommand::default() }
+}
+
+/// Converts a rejection by the state machine into a client error.
+fn outcome_to_result(
+    outcome: MetadataOutcome,
+    command: &MetadataCommand,
+) -> Result<MetadataOutcome, BrokerError> {
+    let topic = match &command.command {
+        Some(Command::CreateTopic(create)) => create.name.clone(),
+        Some(Command::UpdateTopic(update)) => update.name.clone(),
+        Some(Command::DeleteTopic(delete)) => delete.name.clone(),
+        Some(Command::AddPartitions(add)) => add.name.clone(),
+        Some(Command::CreateQueue(create)) => create.topic.clone(),
+        _ => String::new(),
+    };
+    match outcome.reason.as_str() {
+        "" => Ok(outcome),
+        "TOPIC_EXISTS" => Err(BrokerError::TopicExists { topic }),
+        "UNKNOWN_TOPIC" => Err(BrokerError::UnknownTopic { topic }),
+        "REGISTRY_FULL" => {
+            Err(BrokerError::Overloaded { what: "the service registry", limit: outcome.message })
+        }
+        "TOO_MANY_TOPICS" => Err(CapacityLimit::Topics.exceeded(outcome.message)),
+        "TOO_MANY_PARTITIONS" => Err(CapacityLimit::Partitions.exceeded(outcome.message)),
+        "TOO_MANY_QUEUES" => Err(CapacityLimit::Queues.exceeded(outcome.message)),
+        "TOO_MANY_TOPIC_QUEUES" => Err(CapacityLimit::TopicQueues.exceeded(outcome.message)),
+        "QUEUE_EXISTS" => Err(QueueErrorKind::Exists.error(outcome.message)),
+        "UNKNOWN_QUEUE" => Err(QueueErrorKind::Unknown.error(outcome.message)),
+        "NOT_AUTHENTICATED" => Err(BrokerError::NotAuthenticated { why: outcome.message }),
+        "NOT_ALLOWED" => Err(BrokerError::NotAllowed { why: outcome.message }),
+        REQUEST_EXPIRED => Err(BrokerError::NotReady { why: outcome.message }),
+        _ if !outcome.field.is_empty() => {
+            Err(BrokerError::InvalidArgument { field: outcome.field, why: outcome.message })
+        }
+        _ => Err(BrokerError::InvalidArgument {
+            field: outcome.reason.to_lowercase(),
+            why: outcome.message,
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_requires_feature_level_supported_by_all_nodes() {
+        let raise = internal::RaiseFeatureLevel::default();
+        let command = command(Command::RaiseFeatureLevel(raise));
+        // A node without metadata assumes level 1.
+        for cluster in [0, 1, 2] {
+            check_level(&command, needed_level, cluster).unwrap();
+        }
+        let why = check_level(&command, |_| 2, 1).unwrap_err().to_string();
+        assert!(why.contains("feature level 2"), "{why}");
+        check_level(&command, |_| 2, 2).unwrap();
+    }
+
+    #[test]
+    fn service_registration_needs_feature_level_two() {
+        let grant = command(Command::GrantLease(internal::GrantLease::default()));
+        let end = command(Command::EndLeases(internal::EndLeases::default()));
+        for command in [grant, end] {
+            let why = check_level(&command, needed_level, 1).unwrap_err();
+            assert!(why.is_retriable() && why.to_string().contains("feature level 2"), "{why}");
+            check_level(&command, needed_level, 2).unwrap();
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Proposes commands to the metadata group.
+
+pub(super) mod access_edits;
+pub(super) mod commands;
+pub(super) mod queue_commands;
+pub(super) mod tombstones;

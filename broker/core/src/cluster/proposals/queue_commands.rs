@@ -1,0 +1,44 @@
+//! Proposes changes to queues, and to the share groups' configuration that their queues follow.
+
+use std::collections::BTreeMap;
+
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{DeadLetterUsers, DeleteQueue, SetGroupConfig, UpdateQueue};
+
+use super::commands::command;
+use crate::cluster::node::Node;
+use crate::cluster::view::queues::QueueView;
+use crate::error::BrokerError;
+
+impl Node {
+    /// Stores a new queue's definition. Its partitions' leaders then start it.
+    #[doc(hidden)]
+    pub async fn create_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
+        self.propose_metadata(command(Command::CreateQueue(queue.to_image()))).await.map(drop)
+    }
+
+    #[doc(hidden)]
+    pub async fn update_queue(
+        &self,
+        queue: &QueueView,
+        set: BTreeMap<String, String>,
+        unset: Vec<String>,
+        dead_letter_users: Option<DeadLetterUsers>,
+    ) -> Result<(), BrokerError> {
+        let update =
+            UpdateQueue { name: queue.name.clone(), id: queue.id, set, unset, dead_letter_users };
+        self.propose_metadata(command(Command::UpdateQueue(update))).await.map(drop)
+    }
+
+    #[doc(hidden)]
+    pub async fn delete_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
+        let delete = DeleteQueue { name: queue.name.clone(), id: queue.id };
+        self.propose_metadata(command(Command::DeleteQueue(delete))).await.map(drop)
+    }
+
+    /// Changes a group's configuration, and with it the settings of the group's queues.
+    #[doc(hidden)]
+    pub async fn set_group_config(&self, change: SetGroupConfig) -> Result<(), BrokerError> {
+        self.propose_metadata(command(Command::SetGroupConfig(change))).await.map(drop)
+    }
+}

@@ -1,0 +1,195 @@
+//! Spreads fences between nodes, and sets aside the replicas that they exclude (ADR 26).
+//!
+//! Fences are sent in every stream handshake, and in a batch when they change. A node also polls
+//! for them. At startup it polls all nodes before it takes part in Raft. Afterwards it polls the
+//! unresponsive nodes: they may be rejecting its streams, so no handshake would deliver their
+//! fences.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use highwater_proto::internal::{Fence, GetFoundingStateResponse, PeerBatch};
+use highwater_storage::StorageError;
+
+use crate::cluster::metadata::Metadata;
+use crate::cluster::node::Node;
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
+use crate::join::join_all;
+
+/// Timeout for a state request. A peer that drops packets delays this node's startup by this long.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval at which unresponsive nodes are polled, and failed sends and saves are retried.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+impl Node {
+    /// Adopts fences from another node of this cluster.
+    pub(crate) fn learn_fences(&self, fences: &[Fence]) {
+        if self.inner.fences.merge(fences) {
+            tracing::warn!("a recovery has fenced the replicas that predate it");
+            self.inner.replicas.reopened.notify_one();
+        }
+    }
+
+    /// Applies and persists a new fence, and queues it for every connected node.
+    pub(crate) async fn raise_fence(&self, fence: Fence) -> Result<(), StorageError> {
+        self.learn_fences(&[fence]);
+        self.save_fences().await?;
+        self.send_fences(&mut HashMap::new());
+        Ok(())
+    }
+
+    pub(crate) async fn save_fences(&self) -> Result<(), StorageError> {
+        let node = self.clone();
+        self.run_blocking(move || node.inner.fences.save()).await
+    }
+
+    /// Whether the metadata applied here predates a recovery of the metadata group.
+    pub(crate) fn has_abandoned_metadata(&self) -> bool {
+        self.inner.fences.version() > 0
+            && self.inner.fences.is_abandoned(self.shared_view().metadata_index)
+    }
+
+    /// Queries every node for its fences after a restart, then admits Raft traffic.
+    pub(crate) async fn check_fences_at_start(&self) {
+        // The tail of the metadata log may add nodes that are missing from its checkpoint.
+        if let Some(replica) = self.replica(METADATA_GROUP) {
+            let _ = tokio::time::timeout(RESPONSE_TIMEOUT, replica.wait_until_replayed()).await;
+        }
+        let mut queried = BTreeSet::new();
+        loop {
+            // Responses may reveal more nodes and newer addresses.
+            let known = self.other_nodes().into_values().chain(self.inner.config.seeds.clone());
+            let new: Vec<String> =
+                known.filter(|address| queried.insert(address.clone())).collect();
+            if new.is_empty() {
+                break;
+            }
+            self.fetch_peer_states(new).await;
+        }
+        self.inner.fences.set_checked();
+    }
+
+    /// Queries nodes for their state and adopts their fences. Returns the responses from this
+    /// cluster.
+    pub(crate) async fn fetch_peer_states(
+        &self,
+        addresses: impl IntoIterator<Item = String>,
+    ) -> Vec<GetFoundingStateResponse> {
+        let own = &self.inner.config.internal_advertise;
+        let others = addresses.into_iter().filter(|address| address != own);
+        let requests: Vec<_> = others.map(|address| self.fetch_peer_state(address)).collect();
+        join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    async fn fetch_peer_state(&self, address: String) -> Option<GetFoundingStateResponse> {
+        let response = self.inner.deps.calls.get_founding_state(&address, self.state_request());
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
+        self.merge_peer_state(&response);
+        (response.cluster_id == self.inner.membership.cluster_id()).then_some(response)
+    }
+
+    /// Spreads fences and polls for them until the node stops.
+    pub(crate) async fn fence_loop(self) {
+        let work = async { futures::join!(self.spread_fences(), self.poll_unresponsive_nodes()) };
+        tokio::select! {
+            _ = work => {}
+            () = self.inner.cancel.cancelled() => {}
+        }
+    }
+
+    async fn spread_fences(&self) {
+        let (mut saved, mut sent) = (self.inner.fences.version(), HashMap::new());
+        loop {
+            self.send_fences(&mut sent);
+            let version = self.inner.fences.version();
+            if version > saved {
+                match self.save_fences().await {
+                    Ok(()) => saved = version,
+                    Err(error) => tracing::warn!(%error, "cannot save the fences; retrying"),
+                }
+            }
+            let _ = tokio::time::timeout(POLL_INTERVAL, self.inner.fences.changed.notified()).await;
+        }
+    }
+
+    /// Sends the fences to each node for which `sent` holds an older version.
+    fn send_fences(&self, sent: &mut HashMap<NodeId, u64>) {
+        let version = self.inner.fences.version();
+        for node in self.shared_view().nodes.keys().filter(|node| **node != self.id()) {
+            let sent = sent.entry(*node).or_default();
+            // A node that connects later gets them in the handshake.
+            if *sent < version && self.is_alive(*node) {
+                let batch = PeerBatch { fences: self.inner.fences.all(), ..PeerBatch::default() };
+                if self.inner.deps.streams.send(*node, batch) {
+                    *sent = version;
+                }
+            }
+        }
+    }
+
+    async fn poll_unresponsive_nodes(&self) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let mut unresponsive = self.other_nodes();
+            unresponsive.retain(|node, _| !self.is_alive(*node));
+            self.fetch_peer_states(unresponsive.into_values()).await;
+        }
+    }
+
+    /// Whether the partition replica on this node's disk predates a recovery of its partition.
+    pub(crate) fn has_fenced_replica(&self, raft_group: GroupId) -> bool {
+        let first = self.inner.fences.get(raft_group).first_replica_id;
+        first > 0 && matches!(self.engine().replica_of(raft_group), Ok(Some(id)) if id < first)
+    }
+
+    /// Sets aside partition replicas that are fenced, or whose topics are unknown to the recovered
+    /// metadata. Returns whether none is left.
+    pub(crate) async fn set_aside_abandoned(&self, metadata: &Metadata) -> bool {
+        if self.inner.fences.version() == 0 && metadata.id_floor == 0 {
+            return true;
+        }
+        let engine = self.engine().clone();
+        let Ok(on_disk) = self.run_blocking(move || engine.groups_on_disk()).await else {
+            return false;
+        };
+        let is_abandoned = |raft_group: &GroupId| {
+            *raft_group != METADATA_GROUP
+                && (self.has_fenced_replica(*raft_group)
+                    || self.has_orphaned_replica(metadata, *raft_group))
+        };
+        let mut is_done = true;
+        for raft_group in on_disk.into_iter().filter(is_abandoned) {
+            // The directory is locked, so retry later. A running repair will abort because of the
+            // fence, and a running recovery installs its own replica.
+            if !self.inner.replicas.begin_repair(raft_group) {
+                is_done = false;
+                continue;
+            }
+            if is_abandoned(&raft_group)
+                && let Err(error) = self.set_aside(raft_group).await
+            {
+                tracing::error!(raft_group, %error, "cannot set aside an abandoned replica");
+                is_done = false;
+            }
+            self.inner.replicas.end_repair(raft_group);
+        }
+        is_done
+    }
+
+    async fn set_aside(&self, raft_group: GroupId) -> Result<(), StorageError> {
+        let to = self.engine().set_aside(raft_group).await?;
+        self.inner.leadership.forget(raft_group);
+        self.inner.replicas.clear_out_of_service(raft_group);
+        tracing::warn!(raft_group, to = %to.display(), "set aside an abandoned replica");
+        Ok(())
+    }
+
+    /// Whether this Raft group existed only in metadata that a recovery discarded. Its id will
+    /// never be issued again.
+    pub(crate) fn has_orphaned_replica(&self, metadata: &Metadata, raft_group: GroupId) -> bool {
+        let is_deleted = |topic_id: String| metadata.deleted_topic_ids.contains_key(&topic_id);
+        raft_group < metadata.id_floor
+            && metadata.topics.partition(raft_group).is_none()
+            && !self.engine().topic_of(raft_group).ok().flatten().is_some_and(is_deleted)
+    }
+}

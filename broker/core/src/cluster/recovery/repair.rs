@@ -1,0 +1,333 @@
+//! Repairs corrupt replicas with entries fetched from other replicas.
+//!
+//! This module executes and retries what `plan` decides. `highwater_storage::Repair` verifies the
+//! entries. Corrupt data is never deleted.
+
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use highwater_proto::internal::{FetchEntriesRequest, FetchEntriesResponse, LogEntry};
+use highwater_proto::v1::QuarantinedReplica;
+use highwater_storage::{EntryMeta, Origin, Repair, StoredEntry};
+use tokio::sync::Semaphore;
+
+pub(crate) use self::plan::RepairError;
+use self::plan::{Action, FetchFailure, PlanInput, plan};
+use crate::cluster::node::Node;
+use crate::cluster::out_of_service::OutOfService;
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
+use crate::error::BrokerError;
+use crate::replica::ReplicaError;
+
+/// Interval between checks for corrupt replicas.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Maximum number of concurrent repairs.
+const REPAIRS_MAX: usize = 2;
+/// Backoff after no other replica could supply the missing entries.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// Maximum payload of one `FetchEntries` response. A larger entry is sent alone.
+const FETCH_BYTES: u64 = 2 << 20;
+
+impl Node {
+    /// Repairs corrupt replicas, a few at a time, until the node stops.
+    pub(crate) async fn repair_loop(self) {
+        let slots = Semaphore::new(REPAIRS_MAX);
+        let mut in_progress = BTreeSet::new();
+        let mut repairs = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                () = self.inner.cancel.cancelled() => return,
+                () = tokio::time::sleep(POLL_INTERVAL) => {
+                    let (out, damaged) = (self.inner.replicas.out_of_service(), self.inner.replicas.damaged());
+                    for action in plan(&PlanInput { out: &out, damaged: &damaged, in_progress: &in_progress }) {
+                        match action {
+                            Action::Release(group) => drop(in_progress.remove(&group)),
+                            Action::Repair(group) => {
+                                in_progress.insert(group);
+                                repairs.push(self.repair_until_done(group, &slots));
+                            }
+                            Action::Reopen(group) => self.reopen_after_disk_full(group).await,
+                        }
+                    }
+                }
+                Some(group) = repairs.next() => {
+                    in_progress.remove(&group);
+                }
+            }
+        }
+    }
+
+    /// Retries opening a replica that failed because the disk was full.
+    async fn reopen_after_disk_full(&self, group: GroupId) {
+        let node = self.clone();
+        match self.run_blocking(move || node.reopen(group)).await {
+            Ok(()) => {
+                tracing::info!(group, "disk space is available again: the replica is in service");
+                self.inner.replicas.clear_out_of_service(group);
+            }
+            Err(ReplicaError::Storage(error)) if error.is_disk_full() => {}
+            Err(error) => self.inner.replicas.mark_failed(group, &error),
+        }
+    }
+
+    /// Whether the local replica is superseded, fenced or orphaned, and so must not be repaired.
+    pub(crate) fn is_replaced(&self, group: GroupId) -> bool {
+        if group == METADATA_GROUP {
+            let newer = self.inner.membership.joined.metadata_replica();
+            return newer.is_some_and(|new| self.engine().is_superseded(group, new.replica));
+        }
+        let metadata = self.metadata();
+        if self.has_fenced_replica(group) || self.has_orphaned_replica(&metadata, group) {
+            return true;
+        }
+        let Some(partition) = metadata.topics.partition(group) else { return false };
+        let assigned = partition.assigned_to(self.id());
+        let newer = assigned.filter(|assigned| !partition.is_founding(*assigned));
+        newer.is_some_and(|newer| self.engine().is_superseded(group, newer))
+    }
+
+    /// Retries a repair until the replica is repaired or replaced. Returns `group`.
+    async fn repair_until_done(&self, group: GroupId, slots: &Semaphore) -> GroupId {
+        loop {
+            self.inner.replicas.begin_repair(group);
+            let outcome = match self.is_replaced(group) {
+                true if group == METADATA_GROUP => self.install_new_metadata_replica().await,
+                true => Ok(()),
+                false => self.repair(group, slots).await,
+            };
+            self.inner.replicas.end_repair(group);
+            match outcome {
+                Ok(()) => return group,
+                Err(RepairError::Transient(why)) => self.back_off(group, &why).await,
+                Err(RepairError::Permanent(why)) => {
+                    tracing::error!(group, %why, "the replica cannot be repaired");
+                    self.inner.deps.metrics.repaired(false, 0);
+                    self.wait_until_replaced(group, &why).await;
+                    return group;
+                }
+            }
+        }
+    }
+
+    /// Requests a replacement for an unrepairable replica, and waits for it.
+    async fn wait_until_replaced(&self, group: GroupId, why: &str) {
+        while self.inner.replicas.is_out_of_service(group) {
+            let replaced = match group {
+                METADATA_GROUP => self.replace_local_metadata_replica().await,
+                _ => self.replace_local_replica(group).await,
+            };
+            let next = match replaced {
+                Ok(()) => "a new replica will replace it".to_owned(),
+                Err(blocker) => blocker,
+            };
+            self.inner.replicas.set_repair_status(group, format!("not possible: {why}; {next}"));
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    async fn back_off(&self, group: GroupId, why: &str) {
+        self.inner.replicas.set_repair_status(group, format!("waiting: {why}"));
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    }
+
+    /// Returns the local replicas that are out of service.
+    pub fn quarantined_replicas(&self) -> Vec<(GroupId, QuarantinedReplica)> {
+        let node = self.id();
+        let replica = |(group, why, repair)| (group, QuarantinedReplica { node, why, repair });
+        self.inner.replicas.unusable().into_iter().map(replica).collect()
+    }
+
+    async fn repair(&self, group: GroupId, slots: &Semaphore) -> Result<(), RepairError> {
+        if let Some(quarantine) = self.engine().get(group).and_then(|h| h.quarantined()) {
+            let out = OutOfService { quarantine, lacks_room: false, repair: String::new() };
+            self.inner.replicas.mark_out_of_service(group, out);
+            self.engine().take_out_of_service(group).await;
+        }
+        let Ok(_slot) = slots.acquire().await else { return Ok(()) };
+        if !self.inner.replicas.is_out_of_service(group) {
+            return Ok(());
+        }
+        self.inner.replicas.set_repair_status(group, "scanning for damage".into());
+        let engine = self.engine().clone();
+        let started = self.run_blocking(move || engine.begin_repair(group)).await;
+        let mut repair = started.map_err(|error| plan::classify_scan_failure(&error))?;
+        let mut entries = 0;
+        while repair.gap().is_some() {
+            // The topic may also have been deleted meanwhile.
+            if self.is_replaced(group) || !self.inner.replicas.is_out_of_service(group) {
+                return Ok(());
+            }
+            let filled;
+            (repair, filled) = self.fill_gap(group, repair).await;
+            match filled {
+                Ok(count) => entries += count,
+                Err(RepairError::Transient(why)) => self.back_off(group, &why).await,
+                Err(error) => return Err(error),
+            }
+        }
+        let segments = repair.segments_repaired();
+        drop(repair);
+        if !self.inner.replicas.is_out_of_service(group) {
+            return Ok(());
+        }
+        let node = self.clone();
+        if let Err(error) = self.run_blocking(move || node.reopen(group)).await {
+            self.inner.replicas.mark_failed(group, &error);
+            return plan::classify_reopen_failure(&error);
+        }
+        self.inner.replicas.clear_out_of_service(group);
+        self.inner.deps.metrics.repaired(true, entries);
+        tracing::info!(
+            group,
+            segments,
+            entries,
+            "repaired a damaged replica and returned it to service"
+        );
+        Ok(())
+    }
+
+    /// Fills as much of the gap as possible from the first replica with matching entries. Returns
+    /// the number of entries fetched.
+    async fn fill_gap(
+        &self,
+        group: GroupId,
+        mut repair: Repair,
+    ) -> (Repair, Result<u64, RepairError>) {
+        let addresses = match self.replica_sources(group) {
+            Ok(addresses) => addresses,
+            Err(error) => return (repair, Err(error)),
+        };
+        let mut failures = Vec::new();
+        for (node, address) in addresses {
+            // Read the gap again: after rejected entries it may start at an earlier index.
+            let Some(gap) = repair.gap() else { break };
+            let (first, last) = (gap.first_index, gap.end_index - 1);
+            self.inner.replicas.set_repair_status(
+                group,
+                format!("fetching entries {first} to {last} from node {node}"),
+            );
+            let request = FetchEntriesRequest {
+                group_id: group,
+                first_index: gap.first_index,
+                end_index: gap.end_index,
+            };
+            let response = match self.inner.deps.calls.fetch_entries(&address, request).await {
+                Ok(response) => response,
+                Err(error) => {
+                    failures.push((node, FetchFailure::RequestFailed(error.to_string())));
+                    continue;
+                }
+            };
+            if response.first_index > first {
+                failures.push((node, FetchFailure::Dropped { first_index: response.first_index }));
+                continue;
+            }
+            let count = response.entries.len() as u64;
+            let supplying = self.run_blocking(move || {
+                let origin = Origin {
+                    last_term: response.last_term,
+                    end_term: response.end_term,
+                    committed: response.committed_index,
+                };
+                let entries: Vec<StoredEntry> =
+                    response.entries.into_iter().map(to_stored_entry).collect();
+                let outcome = repair.supply(&entries, origin);
+                (repair, outcome)
+            });
+            let outcome;
+            (repair, outcome) = supplying.await;
+            match outcome {
+                Ok(()) if count > 0 => return (repair, Ok(count)),
+                Ok(()) => failures.push((node, FetchFailure::Behind)),
+                // Another replica may have the right ones.
+                Err(error) => failures.push((node, FetchFailure::Rejected(error.to_string()))),
+            }
+        }
+        (repair, Err(plan::classify_fetch_failures(&failures)))
+    }
+
+    /// Returns the other nodes that hold a replica of a group, with their addresses.
+    fn replica_sources(&self, group: GroupId) -> Result<Vec<(NodeId, String)>, RepairError> {
+        let nodes = self.engine().nodes_of(group);
+        let nodes = nodes.map_err(|error| RepairError::Permanent(error.to_string()))?;
+        plan::repair_sources(self.id(), &nodes, self.other_nodes())
+    }
+
+    /// Returns the other nodes with their addresses. Without metadata, these are the nodes known
+    /// when this one became a member.
+    pub(crate) fn other_nodes(&self) -> BTreeMap<NodeId, String> {
+        let metadata = self.metadata();
+        let mut nodes = self.inner.addresses.nodes(&metadata);
+        nodes.remove(&self.id());
+        nodes.into_iter().map(|(id, node)| (id, node.internal_address)).collect()
+    }
+
+    pub(crate) async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        match self.inner.deps.tasks.run_blocking(work).await {
+            Ok(done) => done,
+            // The runtime cancels the task only at shutdown, when this future is no longer polled.
+            Err(error) => std::panic::resume_unwind(error.into_panic()),
+        }
+    }
+
+    /// Handles `NodeService.FetchEntries`.
+    pub fn fetch_entries(
+        &self,
+        request: &FetchEntriesRequest,
+    ) -> Result<FetchEntriesResponse, BrokerError> {
+        let Some(handle) = self.engine().get(request.group_id) else {
+            return Err(BrokerError::NotReady {
+                why: format!("no replica of group {} is in service here", request.group_id),
+            });
+        };
+        let first_index = handle.first_index();
+        if request.first_index < first_index {
+            return Ok(FetchEntriesResponse { first_index, ..FetchEntriesResponse::default() });
+        }
+        let (entries, origin) =
+            handle.entries(request.first_index, request.end_index, FETCH_BYTES)?;
+        Ok(FetchEntriesResponse {
+            entries: entries.into_iter().map(to_wire_entry).collect(),
+            last_term: origin.last_term,
+            end_term: origin.end_term,
+            committed_index: origin.committed,
+            first_index,
+        })
+    }
+}
+
+fn to_wire_entry(entry: StoredEntry) -> LogEntry {
+    LogEntry {
+        index: entry.meta.index,
+        term: entry.meta.term,
+        kind: u32::from(entry.meta.kind),
+        offset_span: entry.meta.offset_span,
+        base_offset: entry.base_offset,
+        append_time_ms: entry.meta.append_time_ms,
+        max_timestamp_ms: entry.meta.max_timestamp_ms,
+        payload: entry.payload,
+    }
+}
+
+fn to_stored_entry(entry: LogEntry) -> StoredEntry {
+    StoredEntry {
+        meta: EntryMeta {
+            index: entry.index,
+            term: entry.term,
+            // An out-of-range kind comes from a newer version, and is treated as unknown when read.
+            kind: u8::try_from(entry.kind).unwrap_or(u8::MAX),
+            offset_span: entry.offset_span,
+            append_time_ms: entry.append_time_ms,
+            max_timestamp_ms: entry.max_timestamp_ms,
+        },
+        base_offset: entry.base_offset,
+        payload: entry.payload,
+    }
+}

@@ -1,0 +1,213 @@
+//! Repair decisions, as pure functions: which replicas to repair, from which nodes, and when to
+//! give up and replace them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_storage::StorageError;
+use litemap::LiteMap;
+
+use crate::cluster::out_of_service::OutOfService;
+use crate::cluster::{GroupId, NodeId};
+use crate::replica::ReplicaError;
+
+/// The state of the local replicas, as input to [`plan`].
+pub(super) struct PlanInput<'a> {
+    /// Replicas that are closed and unusable.
+    pub(super) out: &'a LiteMap<GroupId, OutOfService>,
+    /// Corrupt replicas, whether closed yet or not.
+    pub(super) damaged: &'a [GroupId],
+    /// Replicas that are under repair or waiting for a replacement.
+    pub(super) in_progress: &'a BTreeSet<GroupId>,
+}
+
+/// A step for the repair loop to execute.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Stops tracking a replica that is back in service or removed, so that it can be repaired
+    /// again.
+    Release(GroupId),
+    /// Starts a repair.
+    Repair(GroupId),
+    /// Retries opening a replica that failed because the disk was full.
+    Reopen(GroupId),
+}
+
+/// Why a repair failed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum RepairError {
+    /// A retry may succeed.
+    Transient(String),
+    /// No retry can succeed.
+    Permanent(String),
+}
+
+/// Why a node could not supply the missing entries.
+pub(super) enum FetchFailure {
+    /// The request failed. The error includes the node's address.
+    RequestFailed(String),
+    /// Its log starts after the start of the gap.
+    Dropped { first_index: u64 },
+    /// Its log does not reach the gap yet.
+    Behind,
+    /// Its entries do not match the local log.
+    Rejected(String),
+}
+
+/// Returns the actions to take now. Each pass plans from scratch.
+pub(super) fn plan(input: &PlanInput<'_>) -> Vec<Action> {
+    let is_out = |group: &GroupId| input.out.contains_key(group);
+    let released = input.in_progress.iter().copied().filter(|group| !is_out(group));
+    let mut actions: Vec<Action> = released.map(Action::Release).collect();
+    let mut seen = BTreeSet::new();
+    for group in input.damaged {
+        // A replica that is being closed is listed twice.
+        if seen.insert(*group) && !(input.in_progress.contains(group) && is_out(group)) {
+            actions.push(Action::Repair(*group));
+        }
+    }
+    let disk_full = input.out.iter().filter(|(_, out)| out.lacks_room);
+    actions.extend(disk_full.map(|(group, _)| Action::Reopen(*group)));
+    actions
+}
+
+/// Returns the other `holders` whose addresses are known.
+pub(super) fn repair_sources(
+    own: NodeId,
+    holders: &[NodeId],
+    addresses: BTreeMap<NodeId, String>,
+) -> Result<Vec<(NodeId, String)>, RepairError> {
+    if holders.iter().all(|node| *node == own) {
+        return Err(RepairError::Permanent("no other node holds a replica of this group".into()));
+    }
+    Ok(addresses.into_iter().filter(|(node, _)| *node != own && holders.contains(node)).collect())
+}
+
+/// Classifies a round in which no node filled the gap. The error is permanent only if every node
+/// has already deleted the entries.
+pub(super) fn classify_fetch_failures(failures: &[(NodeId, FetchFailure)]) -> RepairError {
+    let describe = |(node, failure): &(NodeId, FetchFailure)| match failure {
+        FetchFailure::RequestFailed(error) => error.clone(),
+        FetchFailure::Dropped { first_index } => {
+            format!("node {node} only has entries from index {first_index}")
+        }
+        FetchFailure::Behind => format!("node {node} has none of the missing entries"),
+        FetchFailure::Rejected(error) => format!("node {node}: {error}"),
+    };
+    let why = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
+    let all_dropped =
+        failures.iter().all(|(_, failure)| matches!(failure, FetchFailure::Dropped { .. }));
+    match all_dropped && !failures.is_empty() {
+        true => RepairError::Permanent(why),
+        false => RepairError::Transient(why),
+    }
+}
+
+/// Classifies a failure to scan the log for corruption.
+pub(super) fn classify_scan_failure(error: &ReplicaError) -> RepairError {
+    match error {
+        ReplicaError::Storage(error @ StorageError::Corrupt { .. }) => {
+            RepairError::Permanent(error.to_string())
+        }
+        error => RepairError::Transient(error.to_string()),
+    }
+}
+
+/// Classifies a failure to open a repaired replica. `Ok` leaves it out of service without a
+/// replacement.
+pub(super) fn classify_reopen_failure(error: &ReplicaError) -> Result<(), RepairError> {
+    match error {
+        // Not corruption, so a new replica would fail too: a failing disk, or a file from a newer
+        // release.
+        ReplicaError::Storage(error) if !error.is_corrupt() => Ok(()),
+        // The small files next to the log cannot be rebuilt from entries.
+        error => Err(RepairError::Permanent(error.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use super::Action::{Release, Reopen, Repair};
+    use super::*;
+
+    fn corrupt() -> ReplicaError {
+        StorageError::Corrupt { path: "log".into(), index: 3, detail: "checksum".into() }.into()
+    }
+
+    fn failing(kind: ErrorKind) -> ReplicaError {
+        StorageError::Io { operation: "open", path: "log".into(), source: kind.into() }.into()
+    }
+
+    #[test]
+    fn corruption_is_repaired_once_and_full_disk_is_retried() {
+        let planned = |out: Option<ReplicaError>, damaged: &[GroupId], in_progress: &[GroupId]| {
+            let out = out.iter().map(|error| (7, OutOfService::new(error))).collect();
+            plan(&PlanInput {
+                out: &out,
+                damaged,
+                in_progress: &in_progress.iter().copied().collect(),
+            })
+        };
+        let (full, denied) = (ErrorKind::StorageFull, ErrorKind::PermissionDenied);
+        for (case, planned, expected) in [
+            ("healthy", planned(None, &[], &[]), vec![]),
+            ("damaged at the start", planned(Some(corrupt()), &[7], &[]), vec![Repair(7)]),
+            ("damaged in service", planned(None, &[7, 8], &[]), vec![Repair(7), Repair(8)]),
+            ("listed twice", planned(Some(corrupt()), &[7, 7], &[]), vec![Repair(7)]),
+            ("being repaired", planned(Some(corrupt()), &[7, 8], &[7]), vec![Repair(8)]),
+            ("replaced", planned(None, &[], &[7]), vec![Release(7)]),
+            ("replaced and damaged again", planned(None, &[7], &[7]), vec![Release(7), Repair(7)]),
+            ("a full disk", planned(Some(failing(full)), &[], &[]), vec![Reopen(7)]),
+            ("an error that needs an operator", planned(Some(failing(denied)), &[], &[]), vec![]),
+        ] {
+            assert_eq!(planned, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn repair_uses_other_replicas_and_fails_permanently_without_any() {
+        let sources_for = |holders: &[NodeId]| {
+            let addresses = (1..=3).map(|node| (node, format!("host{node}"))).collect();
+            repair_sources(1, holders, addresses)
+        };
+        assert_eq!(sources_for(&[3, 1]), Ok(vec![(3, "host3".to_owned())]));
+        assert_eq!(sources_for(&[1, 9]), Ok(vec![]), "its address may become known");
+        assert!(matches!(sources_for(&[1]), Err(RepairError::Permanent(_))));
+    }
+
+    #[test]
+    fn gap_is_unrepairable_only_if_all_sources_dropped_its_entries() {
+        let dropped = |node| (node, FetchFailure::Dropped { first_index: 90 });
+        let both = "node 2 only has entries from index 90; node 3 only has entries from index 90";
+        assert_eq!(
+            classify_fetch_failures(&[dropped(2), dropped(3)]),
+            RepairError::Permanent(both.into())
+        );
+        for (failure, why) in [
+            (FetchFailure::RequestFailed("host3 is unreachable".into()), "host3 is unreachable"),
+            (FetchFailure::Behind, "node 3 has none of the missing entries"),
+            (FetchFailure::Rejected("another term".into()), "node 3: another term"),
+        ] {
+            let why = format!("node 2 only has entries from index 90; {why}");
+            assert_eq!(
+                classify_fetch_failures(&[dropped(2), (3, failure)]),
+                RepairError::Transient(why)
+            );
+        }
+        assert!(
+            matches!(classify_fetch_failures(&[]), RepairError::Transient(_)),
+            "no source was available"
+        );
+    }
+
+    #[test]
+    fn replica_is_replaced_for_corruption_but_not_for_a_failing_disk() {
+        assert!(matches!(classify_scan_failure(&corrupt()), RepairError::Permanent(_)));
+        assert!(matches!(classify_reopen_failure(&corrupt()), Err(RepairError::Permanent(_))));
+        for kind in [ErrorKind::StorageFull, ErrorKind::PermissionDenied] {
+            assert!(matches!(classify_scan_failure(&failing(kind)), RepairError::Transient(_)));
+            assert_eq!(classify_reopen_failure(&failing(kind)), Ok(()));
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Automatically replaces a local replica that `repair` has given up on.
+//!
+//! Replacement is rate-limited, and requested only when it is safe. The old replica is set aside,
+//! never deleted.
+
+use highwater_proto::internal::{JoinClusterRequest, JoinClusterResponse};
+
+use super::repair::RepairError;
+use crate::cluster::metadata::Metadata;
+use crate::cluster::node::Node;
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
+
+impl Node {
+    /// Requests a replacement for the local replica. The error describes what blocks the
+    /// replacement.
+    pub(crate) async fn replace_local_replica(&self, group: GroupId) -> Result<(), String> {
+        if !self.inner.config.replace_damaged {
+            return Err("run 'broker-cli cluster replace-replica' to replace it".to_owned());
+        }
+        let metadata = self.metadata();
+        let Some((topic, number, partition)) = metadata.topics.locate(group) else {
+            return Err("the replica's partition is not in this node's metadata".to_owned());
+        };
+        if !partition.target.is_empty() {
+            return Err("the partition is being reassigned".to_owned());
+        }
+        // Without a quorum of the others no change could commit, and the local data might be the
+        // last copy.
+        self.check_quorum_without(group, &[self.id()]).await?;
+        self.inner.replicas.check_replacement_interval(group)?;
+        let topic = &topic.name;
+        let requested = self.reassign_partition(topic, number, Vec::new(), vec![self.id()]).await;
+        requested.map_err(|error| error.to_string())?;
+        self.inner.replicas.record_replacement(group);
+        tracing::warn!(group, topic, number, "replacing a replica that cannot be repaired");
+        Ok(())
+    }
+
+    /// Replaces this node's metadata replica. The error describes what blocks the replacement.
+    ///
+    /// This is safe because the other nodes commit the replacement: a majority without the lost
+    /// replica holds every committed entry, and the new replica has neither voted nor acknowledged
+    /// anything.
+    pub(crate) async fn replace_local_metadata_replica(&self) -> Result<(), String> {
+        let is_already_assigned =
+            self.is_replaced(METADATA_GROUP) || self.engine().lacks_directory(METADATA_GROUP);
+        if !is_already_assigned {
+            self.request_metadata_replica().await?;
+        }
+        match self.install_new_metadata_replica().await {
+            Ok(()) => Ok(()),
+            Err(RepairError::Transient(why) | RepairError::Permanent(why)) => Err(why),
+        }
+    }
+
+    /// Requests a new metadata replica. Returns once the new replica id is committed and saved
+    /// locally.
+    async fn request_metadata_replica(&self) -> Result<(), String> {
+        if !self.inner.config.replace_damaged {
+            return Err("cluster.replace_damaged is off: stop the node, delete its data directory and let it join again with \
+                 'broker-cli cluster add-node'"
+                .to_owned());
+        }
+        self.inner.replicas.check_replacement_interval(METADATA_GROUP)?;
+        let lost = self.own_metadata_replica().ok_or("the id of the lost replica is unknown")?;
+        let mut own = self.inner.membership.bootstrapper.own.clone();
+        own.node_id = self.id();
+        let cluster_id = self.inner.membership.cluster_id();
+        let mut errors = Vec::new();
+        for (node, address) in self.other_nodes() {
+            let node_image = Some(own.clone());
+            let request =
+                JoinClusterRequest { node: node_image, replaces_metadata_replica_id: lost };
+            match self.inner.deps.calls.join_cluster(&address, request).await {
+                Ok(joined) if is_newer(&joined, &cluster_id, self.id(), lost) => {
+                    return self.save_metadata_replica(joined, lost).await;
+                }
+                Ok(_) => errors.push(format!(
+                    "node {node} does not support replacing a replica of the metadata group; upgrade all nodes"
+                )),
+                Err(error) => errors.push(format!("node {node}: {error}")),
+            }
+        }
+        Err(errors.join("; "))
+    }
+
+    pub(crate) async fn save_metadata_replica(
+        &self,
+        joined: JoinClusterResponse,
+        lost: ReplicaId,
+    ) -> Result<(), String> {
+        let new = joined.metadata_replica_id;
+        let node = self.clone();
+        let saved = self.run_blocking(move || node.inner.membership.joined.save(joined)).await;
+        saved.map_err(|error| error.to_string())?;
+        self.inner.replicas.record_replacement(METADATA_GROUP);
+        tracing::warn!(
+            lost,
+            new,
+            "replacing this node's metadata replica, which is unrepairable or predates a recovery"
+        );
+        Ok(())
+    }
+
+    /// Sets the old metadata replica aside, and opens the one most recently assigned to this node.
+    pub(crate) async fn install_new_metadata_replica(&self) -> Result<(), RepairError> {
+        let failed = |why: String| RepairError::Transient(why);
+        // The new replica starts behind the old one, so the node is no longer caught up.
+        self.inner.membership.set_registered(false);
+        if !self.engine().lacks_directory(METADATA_GROUP) {
+            let to = self.engine().set_aside(METADATA_GROUP).await;
+            let to = to.map_err(|error| failed(error.to_string()))?;
+            tracing::warn!(to = %to.display(), "set aside the old metadata replica");
+        }
+        let node = self.clone();
+        let opened = self.run_blocking(move || node.open_metadata()).await;
+        opened.map_err(|error| failed(error.to_string()))?;
+        self.inner.replicas.clear_out_of_service(METADATA_GROUP);
+        Ok(())
+    }
+
+    /// Returns the id of the metadata replica most recently assigned to this node.
+    fn own_metadata_replica(&self) -> Option<ReplicaId> {
+        if let Some(joined) = self.inner.membership.joined.metadata_replica() {
+            return Some(joined.replica);
+        }
+        let founding = self.inner.membership.bootstrapper.promises.get()?;
+        let (voters, learners) = Metadata::initial_metadata_members(&founding);
+        let mut members = voters.into_iter().chain(learners);
+        members.find(|(_, node)| *node == self.id()).map(|(replica, _)| replica)
+    }
+}
+
+/// Whether a response assigns this node a newer replica than `lost`.
+fn is_newer(joined: &JoinClusterResponse, cluster_id: &str, node: NodeId, lost: ReplicaId) -> bool {
+    joined.cluster_id == cluster_id && joined.node_id == node && joined.metadata_replica_id > lost
+}

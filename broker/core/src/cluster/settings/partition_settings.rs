@@ -1,0 +1,71 @@
+//! Derives the settings of replicas from their topic's configuration.
+
+use tokio::sync::mpsc;
+
+use crate::cluster::QueueRetention;
+use crate::cluster::node::Node;
+use crate::cluster::topic_config::{self, TopicConfig};
+use crate::cluster::view::TopicView;
+use crate::internal_topics::is_internal;
+use crate::replica::{CompactionTriggers, ConfirmedSettings, PartitionSettings, SettingsRequest};
+
+/// Returns the settings of a topic's replicas.
+pub(crate) fn partition_settings(topic: &TopicView) -> PartitionSettings {
+    let config = TopicConfig::read(&topic.config);
+    let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
+    // Only sealed segments are compacted, so the deadline for compaction also seals them.
+    let lag_ms_max = topic_config::max_compaction_lag_ms(&topic.config).filter(|_| config.compact);
+    PartitionSettings {
+        retention_ms: config.retention_ms.filter(|_| config.delete).map(signed),
+        retention_bytes: config.retention_bytes.filter(|_| config.delete),
+        segment_bytes: config.segment_bytes,
+        segment_ms: Some(signed(config.segment_ms).min(lag_ms_max.unwrap_or(i64::MAX))),
+        compact: config.compact,
+        delete_retention_ms: signed(config.delete_retention_ms),
+        min_compaction_lag_ms: signed(config.min_compaction_lag_ms),
+    }
+}
+
+impl Node {
+    /// Passes a topic's compaction triggers to its replicas on this node.
+    pub(crate) fn set_compaction_triggers(&self, topic: &TopicView) {
+        let triggers = CompactionTriggers {
+            dirty_ratio_min: topic_config::dirty_ratio_min(&topic.config),
+            lag_ms_max: topic_config::max_compaction_lag_ms(&topic.config),
+            measures_gain: is_internal(&topic.name) && TopicConfig::read(&topic.config).compact,
+        };
+        for replica in topic.partitions.iter().filter_map(|it| self.engine().get(it.group)) {
+            replica.set_compaction_triggers(triggers);
+        }
+    }
+
+    /// Sets the longest that retention waits for an open transaction.
+    #[doc(hidden)]
+    pub fn set_transaction_wait_ms(&self, wait_ms: u32) {
+        self.engine().set_transaction_wait_ms(wait_ms);
+    }
+
+    /// Responds to the compactor's requests from confirmed metadata, until the node stops.
+    pub(crate) async fn settings_loop(self, mut requests: mpsc::Receiver<SettingsRequest>) {
+        let work = async {
+            while let Some(SettingsRequest { group, response }) = requests.recv().await {
+                if self.confirm_metadata().await.is_ok()
+                    && let metadata = self.metadata()
+                    && let Some((topic, ..)) = metadata.topics.locate(group)
+                {
+                    let queues = metadata.queues.of_topic(&topic.id).iter();
+                    let holding =
+                        queues.filter(|it| it.settings.retention != QueueRetention::Topic);
+                    let holding_queues = holding.map(|queue| queue.id).collect();
+                    let settings = partition_settings(topic);
+                    // The compactor may have stopped.
+                    let _ = response.send(ConfirmedSettings { settings, holding_queues });
+                }
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = self.inner.cancel.cancelled() => {}
+        }
+    }
+}

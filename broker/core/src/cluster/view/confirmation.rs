@@ -1,0 +1,158 @@
+//! Bounds the staleness of the metadata that a node uses to authenticate and authorize (ADR 29).
+//!
+//! A node *confirms* its metadata with a read-index request: the metadata leader proves its
+//! leadership and returns its applied index, and the node catches up to that index. The validity
+//! period starts when the request is sent, on this node's clock, so a slow response can only
+//! shorten the period.
+
+use std::time::Duration;
+
+use highwater_proto::internal::GetMembersRequest;
+use highwater_proto::v1::AuthState;
+
+use crate::cluster::METADATA_GROUP;
+use crate::cluster::membership::majority::GET_MEMBERS_LEVEL;
+use crate::cluster::node::Node;
+use crate::cluster::proposals::commands::{COMMAND_TIMEOUT, RETRY_BACKOFF};
+use crate::error::BrokerError;
+
+/// Number of renewals per `age_max`.
+const RENEWALS: u32 = 10;
+/// Timeout for one request to the leader. After this long, another leader may have been elected, so
+/// it is better to retry than to wait.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest interval between background attempts while they fail.
+const BACKOFF_MAX: Duration = Duration::from_millis(400);
+
+impl Node {
+    /// Returns a retriable error if this node's users and permissions may be too stale to serve
+    /// clients. Call it before reading them.
+    #[doc(hidden)]
+    pub fn check_confirmed(&self) -> Result<(), BrokerError> {
+        match self.unconfirmed_reason() {
+            None => Ok(()),
+            Some(why) => Err(BrokerError::NotReady { why }),
+        }
+    }
+
+    /// Returns the reason why [`Self::check_confirmed`] fails, if it does.
+    pub(crate) fn unconfirmed_reason(&self) -> Option<String> {
+        let confirmation = &self.inner.confirmation;
+        let expires_at = confirmation.expires_at();
+        if self.inner.deps.clock.monotonic() < expires_at || !self.may_enforce_access() {
+            return None;
+        }
+        if !self.inner.membership.is_member() {
+            return Some(self.inner.membership.waiting_reason());
+        }
+        let period = match expires_at.is_zero() {
+            true => "since it started".to_owned(),
+            false => format!("for {:?} (auth.metadata_age_ms_max)", confirmation.policy.age_max),
+        };
+        Some(format!(
+            "the node has not confirmed users and permissions with a majority {period}, so it \
+             serves only its admin socket"
+        ))
+    }
+
+    /// Whether authorization is on, or could have been turned on without this node noticing. If
+    /// not, the node keeps serving clients even without a metadata majority.
+    #[doc(hidden)]
+    pub fn may_enforce_access(&self) -> bool {
+        let view = self.shared_view();
+        let confirmation = &self.inner.confirmation;
+        let has_internal_tls = confirmation.policy.has_internal_tls;
+        if view.access.state() == AuthState::On {
+            true
+        } else if confirmation.expires_at().is_zero() {
+            // Not confirmed since startup: authorization may have been enabled while the node was
+            // down, in the part of the log that it has not replayed yet, or before it joins.
+            view.nodes.len() == 1 || has_internal_tls
+        } else {
+            has_internal_tls && view.access.acls.has_administrator()
+        }
+    }
+
+    /// Records that the view holds every change that was acknowledged before `requested_at`.
+    pub(crate) fn record_confirmation(&self, requested_at: Duration) {
+        if !self.has_abandoned_metadata() {
+            self.inner.confirmation.renew(requested_at);
+        }
+    }
+
+    /// Waits until the view holds every change that was acknowledged before this call.
+    #[doc(hidden)]
+    pub async fn confirm_metadata(&self) -> Result<(), BrokerError> {
+        let attempts = async {
+            while self.try_confirm().await.is_none() {
+                tokio::time::sleep(RETRY_BACKOFF).await;
+            }
+        };
+        tokio::time::timeout(COMMAND_TIMEOUT, attempts).await.map_err(|_| BrokerError::NotReady {
+            why: "the metadata group has no leader to confirm users and permissions with; a \
+                  majority of the nodes must be up, or use the admin socket"
+                .to_owned(),
+        })
+    }
+
+    async fn try_confirm(&self) -> Option<()> {
+        let requested_at = self.inner.deps.clock.monotonic();
+        let index = tokio::time::timeout(ATTEMPT_TIMEOUT, self.read_index()).await.ok()??;
+        // Skip this if already up to date: `wait_applied` publishes a view, which wakes all
+        // watchers.
+        if self.shared_view().metadata_index < index {
+            self.wait_applied(index).await.ok()?;
+        }
+        self.record_confirmation(requested_at);
+        (!self.has_abandoned_metadata()).then_some(())
+    }
+
+    /// Returns the metadata leader's applied index, after the leader has proved its leadership.
+    async fn read_index(&self) -> Option<u64> {
+        let request = GetMembersRequest { group_ids: vec![METADATA_GROUP], wants_proof: true };
+        let (leader, view) = (self.metadata_leader(), self.shared_view());
+        let response = if leader == self.id() {
+            self.led_group_members(&request).await
+        } else {
+            let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id))?;
+            if self.inner.peers.level(leader.id).max(view.feature_level) < GET_MEMBERS_LEVEL {
+                // This leader is too old to support the request. A cluster with such a node cannot
+                // have users, so there is nothing to confirm.
+                return Some(0);
+            }
+            self.inner.deps.calls.get_members(&leader.internal_address, request).await.ok()?
+        };
+        (!response.groups.is_empty()).then_some(response.metadata_index)
+    }
+
+    /// Renews the confirmation until the node stops.
+    pub(crate) async fn confirmation_loop(self) {
+        let interval = self.inner.confirmation.policy.age_max / RENEWALS;
+        let work = async {
+            let (mut backoff, mut has_warned) = (RETRY_BACKOFF, false);
+            loop {
+                if self.try_confirm().await.is_some() {
+                    if std::mem::take(&mut has_warned) {
+                        tracing::info!(
+                            "users and permissions are confirmed; serving clients again"
+                        );
+                    }
+                    backoff = RETRY_BACKOFF;
+                    tokio::time::sleep(interval).await;
+                    continue;
+                }
+                let has_served = !self.inner.confirmation.expires_at().is_zero();
+                if let Some(why) = self.unconfirmed_reason().filter(|_| has_served && !has_warned) {
+                    tracing::warn!("{why}");
+                    has_warned = true;
+                }
+                tokio::time::sleep(backoff).await;
+                backoff = (backoff * 2).min(BACKOFF_MAX);
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = self.inner.cancel.cancelled() => {}
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Tracks when a node's latest confirmation of its metadata expires (ADR 29).
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Settings that determine when a node with stale metadata must stop serving clients.
+#[derive(Clone, Copy, Debug)]
+pub struct ConfirmationPolicy {
+    /// Validity period of a confirmation (`auth.metadata_age_ms_max`).
+    pub age_max: Duration,
+    /// Whether nodes use TLS among themselves. Without it, a multi-node cluster rejects `auth on`.
+    pub has_internal_tls: bool,
+}
+
+impl ConfirmationPolicy {
+    /// Default validity period, far longer than an election or a node restart.
+    pub const AGE_MS_MAX: u64 = 60_000;
+}
+
+impl Default for ConfirmationPolicy {
+    fn default() -> Self {
+        Self { age_max: Duration::from_millis(Self::AGE_MS_MAX), has_internal_tls: false }
+    }
+}
+
+/// A node's latest confirmation.
+pub(crate) struct Confirmation {
+    pub(crate) policy: ConfirmationPolicy,
+    /// Expiry time on the monotonic clock; 0 until the first confirmation after startup.
+    expires_at_ms: AtomicU64,
+}
+
+impl Confirmation {
+    pub(crate) fn new(policy: ConfirmationPolicy) -> Self {
+        Self { policy, expires_at_ms: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn expires_at(&self) -> Duration {
+        Duration::from_millis(self.expires_at_ms.load(Ordering::Acquire))
+    }
+
+    /// Records a confirmation that was requested at `requested_at`.
+    pub(crate) fn renew(&self, requested_at: Duration) {
+        let until = requested_at + self.policy.age_max;
+        let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
+        self.expires_at_ms.fetch_max(until_ms, Ordering::AcqRel);
+    }
+}

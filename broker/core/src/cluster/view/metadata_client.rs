@@ -1,0 +1,33 @@
+//! This node's applied metadata, and the local state derived from it.
+//!
+//! `metadata` defines the commands, and `commands` proposes them.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::ClusterView;
+use super::shared_view::SharedView;
+use crate::cluster::metadata::Metadata;
+use crate::cluster::registry::leases::Leases;
+
+/// The channels that publish the applied metadata, and related local state.
+#[derive(Default)]
+pub(crate) struct MetadataClient {
+    /// Written by the state machine.
+    pub(crate) applied: watch::Sender<Arc<Metadata>>,
+    /// The metadata with leaders and newer addresses added, for the layers above.
+    pub(crate) view: watch::Sender<Arc<SharedView>>,
+    /// A copy of `view` for programs that embed the broker; current only while it has a subscriber.
+    pub(crate) copied_view: watch::Sender<Arc<ClusterView>>,
+    /// Held while subscribing to `copied_view`, so that a second subscriber cannot see a stale
+    /// copy.
+    pub(crate) subscribing: Mutex<()>,
+    /// Lease deadlines of service instances, tracked while this node is the metadata leader.
+    pub(crate) leases: Mutex<Leases>,
+    /// Held during an edit of users, rules or quotas below feature level 6.
+    pub(crate) access_edit: tokio::sync::Mutex<()>,
+    /// The unused part of this node's lease of producer ids: next and end.
+    pub(crate) producer_ids: tokio::sync::Mutex<(i64, i64)>,
+}

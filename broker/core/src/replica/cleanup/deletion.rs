@@ -1,0 +1,162 @@
+//! Decides what may be deleted from a partition's log.
+//!
+//! The leader moves the log start offset to [`deletable_to`]. Each replica then drops the segments
+//! before [`droppable_to`]. A feature that needs old records adds itself to [`Demands`].
+
+use highwater_storage::SegmentInfo;
+
+use crate::replica::core::UnstableTransaction;
+use crate::replica::state::queues::QueueDemands;
+
+/// The longest that retention waits for a transaction, unless the node is configured otherwise.
+pub(crate) const TRANSACTION_WAIT_MS_DEFAULT: u32 = 3_600_000;
+
+/// A segment of the log or the compacted part, as the unit of deletion.
+#[derive(Debug, Default)]
+pub(crate) struct RetentionSegment {
+    pub(crate) first_index: u64,
+    pub(crate) end_offset: u64,
+    pub(crate) bytes: u64,
+    /// The timestamp from which its age is measured, if known.
+    pub(crate) time_ms: Option<i64>,
+}
+
+/// A queue with `retention=hold` keeps records for this multiple of the topic's retention.
+const HOLD_FACTOR: u8 = 2;
+/// The log size from which acknowledged records are deleted within a segment.
+const ACKNOWLEDGED_BYTES_MIN: u64 = 1 << 20;
+
+/// Everything that needs the log, whatever the retention settings.
+#[derive(Debug)]
+pub(crate) struct Demands {
+    pub(crate) high_watermark: u64,
+    /// Oldest first.
+    pub(crate) transactions: Vec<UnstableTransaction>,
+    /// An older transaction has timed out, and only lacks its marker because its coordinator is
+    /// unavailable. It must not fill the disk.
+    pub(crate) transaction_wait_ms: u32,
+    /// `None` if the wall clock is not trusted.
+    pub(crate) now_ms: Option<i64>,
+    pub(crate) queues: QueueDemands,
+    /// The first offset that a queue with `retention=acknowledged` has not finished.
+    pub(crate) unacknowledged_from: Option<u64>,
+}
+
+impl Demands {
+    /// Returns the first offset that is needed.
+    pub(crate) fn first_offset(&self) -> u64 {
+        let wait_ms = i64::from(self.transaction_wait_ms);
+        let awaited = self.transactions.iter().map(|unstable| unstable.open).find(|open| {
+            self.now_ms.is_none_or(|now_ms| now_ms.saturating_sub(open.started_at_ms) <= wait_ms)
+        });
+        let needed = [awaited.map(|open| open.first_offset), self.unacknowledged_from];
+        needed.into_iter().flatten().fold(self.high_watermark, u64::min)
+    }
+}
+
+/// Returns the offset below which retention may delete records: the end of the segments that are
+/// beyond the size limit, too old or passed by all queues, and that nothing needs. The last of
+/// `segments` is the active one, which is never deleted. `is_too_old` also receives the multiple of
+/// the topic's retention that applies to the segment.
+pub(crate) fn deletable_to(
+    segments: &[RetentionSegment],
+    bytes_max: Option<u64>,
+    mut is_too_old: impl FnMut(&RetentionSegment, u8) -> bool,
+    demands: &Demands,
+) -> u64 {
+    let needed_from = demands.first_offset();
+    let mut rest: u64 = segments.iter().map(|segment| segment.bytes).sum();
+    let sealed = &segments[..segments.len().saturating_sub(1)];
+    let deleted = sealed.iter().take_while(|segment| {
+        // Delete a segment for size only if the remainder still reaches the limit.
+        rest -= segment.bytes;
+        let is_held = demands.queues.held_from.is_some_and(|from| segment.end_offset > from);
+        let factor = if is_held { HOLD_FACTOR } else { 1 };
+        let is_over_size = bytes_max.is_some_and(|it| rest >= it.saturating_mul(factor.into()));
+        let is_passed = demands.queues.passed_to.is_some_and(|to| segment.end_offset <= to);
+        (is_too_old(segment, factor) || is_over_size || is_passed)
+            && segment.end_offset <= needed_from
+    });
+    deleted.last().map_or(0, |segment| segment.end_offset)
+}
+
+/// Returns the offset below which all queues have finished and `retention=acknowledged` deletes,
+/// even within a segment. Otherwise a drained queue would keep its active segment.
+///
+/// A small log is left alone until its first deletion. After that, a follower may hold a large
+/// segment that ends just after the log start offset, because replicas roll independently.
+pub(crate) fn acknowledged_to(
+    segments: &[RetentionSegment],
+    log_start_offset: u64,
+    demands: &Demands,
+) -> u64 {
+    let bytes: u64 = segments.iter().map(|segment| segment.bytes).sum();
+    let is_worthwhile = log_start_offset > 0 || bytes >= ACKNOWLEDGED_BYTES_MIN;
+    demands
+        .queues
+        .passed_to
+        .filter(|_| is_worthwhile)
+        .map_or(0, |to| to.min(demands.first_offset()))
+}
+
+/// Returns the index before which a replica may drop the log's `segments`, if it may drop any.
+/// `compacted_to` is the index at which the compacted part ends.
+pub(crate) fn droppable_to(
+    segments: &[SegmentInfo],
+    log_start_offset: u64,
+    compacted_to: Option<u64>,
+    applied_index: u64,
+) -> Option<u64> {
+    let sealed = &segments[..segments.len().saturating_sub(1)];
+    let obsolete = sealed.iter().take_while(|segment| {
+        // The log must continue where the compacted part ends, regardless of the log start offset.
+        // The next compaction moves that boundary.
+        let is_obsolete = match compacted_to {
+            Some(compacted_to) => segment.end_index <= compacted_to,
+            None => segment.end_offset <= log_start_offset,
+        };
+        is_obsolete && segment.end_index <= applied_index + 1
+    });
+    obsolete.last().map(|segment| segment.end_index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how many of ten segments, of one offset and one byte each, are deleted. The age of a
+    /// segment is the number of segments after it.
+    fn deleted(bytes_max: Option<u64>, age_max: Option<u64>, queues: QueueDemands) -> u64 {
+        let segment = |end_offset| RetentionSegment { end_offset, bytes: 1, ..Default::default() };
+        let segments: Vec<_> = (1..=10).map(segment).collect();
+        let is_too_old = |segment: &RetentionSegment, factor| {
+            age_max.is_some_and(|age_max| 10 - segment.end_offset >= age_max * u64::from(factor))
+        };
+        let demands = Demands {
+            high_watermark: 10,
+            transactions: Vec::new(),
+            transaction_wait_ms: 0,
+            now_ms: None,
+            queues,
+            unacknowledged_from: None,
+        };
+        deletable_to(&segments, bytes_max, is_too_old, &demands)
+    }
+
+    #[test]
+    fn hold_keeps_unfinished_messages_for_twice_the_retention() {
+        for (held_from, expected) in [(None, 7), (Some(9), 7), (Some(5), 5), (Some(0), 4)] {
+            let queues = QueueDemands { held_from, passed_to: None };
+            assert_eq!(deleted(Some(3), None, queues), expected, "by size, {held_from:?}");
+            assert_eq!(deleted(None, Some(3), queues), expected, "by age, {held_from:?}");
+        }
+    }
+
+    #[test]
+    fn acknowledged_segments_are_deleted_early_and_other_queues_do_not_delay_retention() {
+        let passed = |to| QueueDemands { held_from: None, passed_to: Some(to) };
+        assert_eq!(deleted(None, None, passed(4)), 4);
+        assert_eq!(deleted(None, None, passed(10)), 9);
+        assert_eq!(deleted(Some(3), None, passed(4)), 7);
+    }
+}

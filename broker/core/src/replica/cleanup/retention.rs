@@ -1,0 +1,401 @@
+//! Retention rules: when records expire by age or size, and when segments are rolled by age.
+//!
+//! The leader proposes a new log start offset. Each replica removes its segments after applying it.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use highwater_proto::internal::QueueRetentionMode;
+use highwater_storage::{CompactedSegment, SegmentInfo};
+
+use super::deletion::{self, Demands, RetentionSegment};
+use crate::replica::core::{Core, Effects};
+use crate::replica::options::PartitionSettings;
+use crate::replica::state::queues::QueueState;
+
+/// An append time that is further ahead than this was taken from a wrong clock.
+const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
+
+/// The time of a retention check.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CheckTime {
+    /// `None` if the wall clock is not trusted, in which case nothing expires by age.
+    pub(crate) wall_ms: Option<i64>,
+    pub(crate) monotonic: Duration,
+}
+
+/// Tracks segments with timestamps far in the future, written while a clock was wrong. They age
+/// from when they were first seen in their current state (active or sealed). Otherwise they would
+/// be kept until the clock catches up.
+#[derive(Debug, Default)]
+pub(crate) struct FutureSegments(HashMap<(u64, bool), Duration>);
+
+impl FutureSegments {
+    /// Returns whether `time_ms`, a timestamp in `segment`, is more than `age_ms` ago.
+    fn has_expired(
+        &mut self,
+        segment: (u64, bool),
+        time_ms: i64,
+        age_ms: i64,
+        now: CheckTime,
+    ) -> bool {
+        let Some(now_ms) = now.wall_ms else { return false };
+        if time_ms.saturating_sub(now_ms) <= CLOCK_SKEW_MAX_MS {
+            self.0.remove(&segment);
+            return now_ms.saturating_sub(time_ms) > age_ms;
+        }
+        let since = *self.0.entry(segment).or_insert(now.monotonic);
+        now.monotonic.saturating_sub(since).as_millis() > u128::from(age_ms.unsigned_abs())
+    }
+}
+
+/// Rolls an old active segment and discards the segments below the log start offset. On the leader,
+/// returns a new log start offset to propose, if any. It waits for an open transaction for at most
+/// `transaction_wait_ms`.
+pub(crate) fn check(
+    core: &mut Core,
+    settings: &PartitionSettings,
+    transaction_wait_ms: u32,
+    now: CheckTime,
+    future_segments: &mut FutureSegments,
+    effects: &mut Effects,
+) -> Option<u64> {
+    if core.quarantined().is_some() || core.has_state_machine() {
+        return None;
+    }
+    if should_roll(core, settings, now, future_segments)
+        && let Err(error) = core.roll(effects)
+    {
+        // Continue: on a full disk, the following steps may free the space that the roll needs.
+        tracing::warn!(group = core.group(), %error, "a segment could not be rolled; will retry");
+    }
+    core.begin_discard(effects);
+    let view = core.view();
+    if !view.is_established_leader {
+        return None;
+    }
+    let segments = segments(core, view.log_start_offset);
+    let is_too_old = |segment: &RetentionSegment, factor: u8| {
+        let key = (segment.first_index, true);
+        let has_expired = |(time_ms, age)| future_segments.has_expired(key, time_ms, age, now);
+        let age_ms = settings.retention_ms.map(|it| it.saturating_mul(factor.into()));
+        segment.time_ms.zip(age_ms).is_some_and(has_expired)
+    };
+    let demands = demands(core, transaction_wait_ms, now);
+    let start = deletion::deletable_to(&segments, settings.retention_bytes, is_too_old, &demands);
+    let first = segments.first().map_or(0, |first| first.first_index);
+    future_segments.0.retain(|(index, _), _| *index >= first);
+    (start > view.log_start_offset).then_some(start)
+}
+
+fn demands(core: &Core, transaction_wait_ms: u32, now: CheckTime) -> Demands {
+    let queues = core.queue_states().by_id.values();
+    let keeping = queues.filter(|queue| queue.retention == QueueRetentionMode::Acknowledged);
+    Demands {
+        high_watermark: core.view().high_watermark,
+        transactions: core.unstable_transactions(),
+        transaction_wait_ms,
+        now_ms: now.wall_ms,
+        queues: core.queue_states().demands(),
+        unacknowledged_from: keeping.map(QueueState::first_unfinished).min(),
+    }
+}
+
+/// Paces the deletion of acknowledged records within a segment. If the log start offset followed
+/// the queues closely, it would overtake other readers, such as a backup.
+#[derive(Debug, Default)]
+pub(crate) struct AcknowledgedTrim {
+    /// An offset that all queues had passed, and the monotonic time at which that was seen.
+    pending: Option<(u64, Duration)>,
+}
+
+impl AcknowledgedTrim {
+    /// On the leader, returns a log start offset that all queues passed at least `delay` ago, at
+    /// most once per `delay`.
+    pub(crate) fn check(
+        &mut self,
+        core: &mut Core,
+        transaction_wait_ms: u32,
+        now: CheckTime,
+        delay: Duration,
+    ) -> Option<u64> {
+        let view = core.view();
+        let start = view.log_start_offset;
+        let is_leader = view.is_established_leader && core.quarantined().is_none();
+        if !is_leader || core.queue_states().demands().passed_to.is_none_or(|to| to <= start) {
+            self.pending = None;
+            return None;
+        }
+        let demands = demands(core, transaction_wait_ms, now);
+        let passed_to = deletion::acknowledged_to(&segments(core, start), start, &demands);
+        self.advance(passed_to, now.monotonic, delay).filter(|to| *to > start)
+    }
+
+    fn advance(&mut self, passed_to: u64, now: Duration, delay: Duration) -> Option<u64> {
+        let (offset, since) = *self.pending.get_or_insert((passed_to, now));
+        if now.saturating_sub(since) < delay {
+            return None;
+        }
+        self.pending = Some((passed_to, now));
+        // A queue may have been moved back since.
+        Some(if delay.is_zero() { passed_to } else { offset.min(passed_to) })
+    }
+}
+
+/// Returns the retained segments in order: those of the compacted part, then those of the log,
+/// ending with the active one.
+fn segments(core: &mut Core, log_start: u64) -> Vec<RetentionSegment> {
+    let compacted = core.partition_reader().compacted.manifest();
+    let compacted_to = compacted.as_ref().map_or(0, |manifest| manifest.end.first_index);
+    let compacted = compacted.into_iter().flat_map(|manifest| manifest.segments);
+    let compacted = compacted.filter(|segment| segment.end_offset > log_start);
+    let mut log = core.log_mut().segments();
+    // Skip segments that are already compacted and about to leave the log.
+    log.retain(|segment| segment.end_index > compacted_to);
+    let compacted = compacted.map(|segment| RetentionSegment {
+        first_index: segment.first_index,
+        end_offset: segment.end_offset,
+        bytes: segment.bytes,
+        time_ms: compacted_time_ms(&segment, &log),
+    });
+    let from_log = |segment: &SegmentInfo| RetentionSegment {
+        first_index: segment.first_index,
+        end_offset: segment.end_offset,
+        bytes: segment.bytes,
+        time_ms: Some(segment.last_append_time_ms),
+    };
+    compacted.chain(log.iter().map(from_log)).collect()
+}
+
+/// Returns the time from which a compacted segment ages. Its append times are not indexed, so this
+/// is its records' latest timestamp, as in Kafka. If the records have no timestamps, it is an
+/// append time from the `log` that follows, which cannot be earlier than their own append times.
+pub(crate) fn compacted_time_ms(segment: &CompactedSegment, log: &[SegmentInfo]) -> Option<i64> {
+    let later_ms = log.first().map(|next| next.last_append_time_ms);
+    [segment.max_timestamp_ms].into_iter().chain(later_ms).find(|time_ms| *time_ms >= 0)
+}
+
+/// Returns whether the active segment's first record is older than `segment_ms` or `retention_ms`,
+/// or no bytes may be retained. Records cannot be deleted while their segment is active.
+fn should_roll(
+    core: &mut Core,
+    settings: &PartitionSettings,
+    now: CheckTime,
+    future_segments: &mut FutureSegments,
+) -> bool {
+    let age = settings.segment_ms.into_iter().chain(settings.retention_ms).min();
+    let log = core.log_mut();
+    let Some(since_ms) = log.active_since_ms() else { return false };
+    let segment = (log.active_first_index(), false);
+    settings.retention_bytes == Some(0)
+        || age.is_some_and(|age| future_segments.has_expired(segment, since_ms, age, now))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::collections::BTreeSet;
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
+    use highwater_proto::v1::Acks;
+    use highwater_storage::{Disk, DiskReserve, HardState, LogOptions, SimDisk};
+
+    use super::*;
+    use crate::replica::core::{
+        Conditions, CoreConfig, NewCore, PersistRequest, Proposal, ProposalBody,
+    };
+
+    const DIR: &str = "/data/groups/7";
+
+    pub(crate) fn config(disk: &Arc<dyn Disk>) -> CoreConfig {
+        CoreConfig {
+            disk: Arc::clone(disk),
+            dir: DIR.into(),
+            log: LogOptions::default(),
+            synced_tree: None,
+            reserve: Arc::new(DiskReserve::open(Arc::clone(disk), Path::new("/data"), 0).unwrap()),
+            heartbeat_ticks: 2,
+            election_ticks: 10,
+            sleep_after_ticks: 0,
+            seed: 1,
+            machine: None,
+            logger: slog::Logger::root(slog::Discard, slog::o!()),
+        }
+    }
+
+    /// A replica without peers that has appended its first entry, which is not durable yet.
+    fn new_leader(disk: &Arc<dyn Disk>) -> (Core, HardState, PersistRequest) {
+        disk.create_dir_all(Path::new("/data/groups")).unwrap();
+        let mut core = Core::create(config(disk), NewCore::single_replica()).unwrap();
+        for _ in 0..100 {
+            let mut effects = Effects::default();
+            core.tick(&BTreeSet::new(), &mut effects);
+            let Some(persist) = effects.persist else { continue };
+            let hard_state = persist.hard_state.unwrap_or_default();
+            if core.reader().last_index() >= core.reader().first_index() {
+                return (core, hard_state, persist);
+            }
+            persist.point.sync().unwrap();
+            core.persisted(persist.number, &persist.point, &mut Effects::default());
+        }
+        panic!("no leader");
+    }
+
+    fn check_at(
+        core: &mut Core,
+        settings: &PartitionSettings,
+        wall_ms: Option<i64>,
+        monotonic: Duration,
+    ) -> Option<u64> {
+        let now = CheckTime { wall_ms, monotonic };
+        check(core, settings, 0, now, &mut FutureSegments::default(), &mut Effects::default())
+    }
+
+    #[test]
+    fn acknowledged_records_are_deleted_late_and_once_per_delay() {
+        let mut trim = AcknowledgedTrim::default();
+        let mut advance =
+            |to, now, delay| trim.advance(to, Duration::from_secs(now), Duration::from_secs(delay));
+        assert_eq!([advance(10, 0, 90), advance(20, 89, 90)], [None, None]);
+        assert_eq!([advance(30, 90, 90), advance(40, 100, 90)], [Some(10), None]);
+        assert_eq!(advance(15, 180, 90), Some(15), "the queue was moved back");
+        assert_eq!(advance(50, 181, 0), Some(50));
+    }
+
+    #[test]
+    fn a_new_partition_without_records_is_not_rolled() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let (mut core, _, persist) = new_leader(&disk);
+        persist.point.sync().unwrap();
+        core.persisted(persist.number, &persist.point, &mut Effects::default());
+        let settings = PartitionSettings { segment_ms: Some(1), ..PartitionSettings::default() };
+        let start = check_at(&mut core, &settings, Some(1_700_000_000_000), Duration::ZERO);
+        assert_eq!((start, core.reader().first_index(), core.reader().last_index()), (None, 6, 6));
+    }
+
+    /// A leader that has committed its first entry.
+    fn established_leader(disk: &Arc<dyn Disk>) -> Core {
+        let (mut core, _, persist) = new_leader(disk);
+        persist.point.sync().unwrap();
+        core.persisted(persist.number, &persist.point, &mut Effects::default());
+        core
+    }
+
+    fn publish(core: &mut Core, now_ms: i64) {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(now_ms, None, Some(b"event"), &[]).unwrap();
+        let batch = builder.build().unwrap();
+        let header = *BatchView::parse(batch.clone()).unwrap().header();
+        let body = ProposalBody::Batch {
+            batch,
+            header,
+            acks: Acks::QuorumFsync,
+            conditions: Conditions::default(),
+        };
+        let mut effects = Effects::default();
+        core.propose(vec![Proposal { token: 1, body }], now_ms, &mut effects);
+        let persist = effects.persist.take().unwrap();
+        persist.point.sync().unwrap();
+        core.persisted(persist.number, &persist.point, &mut effects);
+    }
+
+    const START_MS: i64 = 1_700_000_000_000;
+    const DAY_MS: i64 = 24 * 3_600_000;
+
+    fn settings(retention_ms: i64, segment_ms: i64) -> PartitionSettings {
+        let (retention_ms, segment_ms) = (Some(retention_ms), Some(segment_ms));
+        PartitionSettings { retention_ms, segment_ms, ..PartitionSettings::default() }
+    }
+
+    #[test]
+    fn old_records_expire_under_continuous_writes() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let mut core = established_leader(&disk);
+        let mut start = 0;
+        for step in 0..100 {
+            let now_ms = START_MS + step * 200;
+            publish(&mut core, now_ms);
+            let found = check_at(&mut core, &settings(2_000, 1_000), Some(now_ms), Duration::ZERO);
+            start = found.unwrap_or(start);
+        }
+        // About 15 events are at most two seconds old, or share a segment with one that is.
+        assert!((80..90).contains(&start), "{start}");
+    }
+
+    #[test]
+    fn idle_topic_expires_records_regardless_of_segment_ms() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let mut core = established_leader(&disk);
+        publish(&mut core, START_MS);
+        let settings = settings(60_000, 7 * DAY_MS);
+        let mut at =
+            |age: i64| check_at(&mut core, &settings, Some(START_MS + age), Duration::ZERO);
+        assert_eq!((at(60_000), at(60_001)), (None, Some(1)));
+    }
+
+    #[test]
+    fn compacted_records_without_timestamps_expire_with_the_log_that_follows() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let mut core = established_leader(&disk);
+        publish(&mut core, START_MS);
+        let log = core.log_mut().segments();
+        let segment = |max_timestamp_ms| CompactedSegment {
+            file: 1,
+            first_index: 1,
+            end_index: 2,
+            base_offset: 0,
+            end_offset: 1,
+            bytes: 1_000,
+            checksum: 0,
+            max_timestamp_ms,
+        };
+        assert_eq!(compacted_time_ms(&segment(5), &log), Some(5));
+        assert_eq!(compacted_time_ms(&segment(-1), &log), Some(START_MS));
+    }
+
+    #[test]
+    fn clock_jump_of_a_year_neither_deletes_early_nor_delays_retention() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let mut core = established_leader(&disk);
+        let settings = settings(7 * DAY_MS, DAY_MS);
+        let mut future_segments = FutureSegments::default();
+        let mut at = |core: &mut Core, days: u32, wall_ms: Option<i64>| {
+            let now = CheckTime { wall_ms, monotonic: Duration::from_secs(24 * 3_600) * days };
+            check(core, &settings, 0, now, &mut future_segments, &mut Effects::default())
+        };
+        let day = |days: u32| Some(START_MS + i64::from(days) * DAY_MS);
+        publish(&mut core, START_MS);
+        assert_eq!(at(&mut core, 0, day(0)), None);
+        // The wrong clock is not trusted, but records published in the meantime still get its
+        // timestamps.
+        publish(&mut core, START_MS + 365 * DAY_MS);
+        assert_eq!(at(&mut core, 0, None), None);
+        publish(&mut core, START_MS);
+        for days in 1..=8 {
+            assert_eq!(at(&mut core, days, day(days)), None, "day {days}");
+        }
+        // The segment was sealed on day 2, so it has expired by day 10.
+        assert_eq!(at(&mut core, 10, day(10)), Some(3));
+    }
+
+    #[test]
+    fn log_reopens_if_its_first_segment_was_deleted_before_any_state_was_saved() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let (mut core, mut hard_state, persist) = new_leader(&disk);
+        // Roll between append and commit, so that the checkpoint records nothing as applied.
+        let mut effects = Effects::default();
+        core.roll(&mut effects).unwrap();
+        for checkpoint in &effects.checkpoints {
+            core.files().store_checkpoint(checkpoint).unwrap();
+        }
+        persist.point.sync().unwrap();
+        core.persisted(persist.number, &persist.point, &mut Effects::default());
+        hard_state.commit = core.committed();
+        core.drop_prefix();
+        assert_eq!((hard_state.commit, core.reader().first_index()), (6, 7));
+        drop(core);
+        let core = Core::open(config(&disk), Some(hard_state)).unwrap().unwrap();
+        assert_eq!((core.committed(), core.reader().first_index()), (6, 7));
+    }
+}

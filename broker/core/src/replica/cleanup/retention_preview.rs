@@ -1,0 +1,96 @@
+//! Computes which records lie beyond proposed retention limits, without deleting anything.
+//!
+//! It follows the rules of [`super::deletion`], except that age is judged per record. A segment
+//! is deleted only once its last record has expired, but a user must be warned about all of them.
+
+use std::sync::atomic::Ordering;
+
+use highwater_storage::{LogReader, SegmentInfo, StorageError};
+
+use super::deletion::{self, Demands, RetentionSegment};
+use super::retention::compacted_time_ms;
+use crate::error::BrokerError;
+use crate::replica::PartitionHandle;
+use crate::replica::state::queues::QueueDemands;
+
+/// The size of a segment that holds only its header.
+const EMPTY_SEGMENT_BYTES: u64 = 128;
+
+impl PartitionHandle {
+    /// Returns the first offset that was appended at or after `cutoff_ms` and fits in `bytes_max`,
+    /// or that an open transaction needs. The result may lie outside the readable offsets. Reads
+    /// from the disk.
+    #[doc(hidden)]
+    pub fn first_retained_offset(
+        &self,
+        now_ms: i64,
+        cutoff_ms: Option<i64>,
+        bytes_max: Option<u64>,
+    ) -> Result<u64, BrokerError> {
+        let reader = &self.shared.reader;
+        let log_start = self.log_start_offset();
+        let manifest = reader.compacted.manifest();
+        let compacted_to = manifest.as_ref().map_or(0, |manifest| manifest.end.first_index);
+        let mut compacted = manifest.map(|manifest| manifest.segments).unwrap_or_default();
+        compacted.retain(|segment| segment.end_offset > log_start);
+        let mut log = reader.log.segments();
+        log.retain(|segment| segment.end_index > compacted_to);
+
+        let demands = Demands {
+            high_watermark: self.high_watermark(),
+            transactions: self.shared.transactions.lock().clone(),
+            transaction_wait_ms: self.shared.transaction_wait_ms.load(Ordering::Relaxed),
+            now_ms: Some(now_ms),
+            // A queue only postpones the deletion that the user must be warned about.
+            queues: QueueDemands::default(),
+            unacknowledged_from: None,
+        };
+        // The active segment can be deleted too: once it is rolled, its empty successor alone
+        // satisfies a tiny limit.
+        let sizes = compacted.iter().map(|segment| (segment.end_offset, segment.bytes));
+        let sizes = sizes.chain(log.iter().map(|segment| (segment.end_offset, segment.bytes)));
+        let segments = sizes.chain([(u64::MAX, EMPTY_SEGMENT_BYTES)]).map(|(end_offset, bytes)| {
+            RetentionSegment { end_offset, bytes, ..RetentionSegment::default() }
+        });
+        let segments: Vec<_> = segments.collect();
+        let by_size = deletion::deletable_to(&segments, bytes_max, |_, _| false, &demands);
+        let Some(cutoff_ms) = cutoff_ms else { return Ok(by_size) };
+        let mut by_age = 0;
+        for segment in &compacted {
+            if compacted_time_ms(segment, &log).is_none_or(|time_ms| time_ms >= cutoff_ms) {
+                return Ok(by_size.max(by_age.min(demands.first_offset())));
+            }
+            by_age = segment.end_offset;
+        }
+        for segment in &log {
+            if segment.last_append_time_ms >= cutoff_ms {
+                let first = first_appended_since(&reader.log, segment, cutoff_ms);
+                by_age = first.map_err(|error| BrokerError::Internal(error.to_string()))?;
+                break;
+            }
+            by_age = segment.end_offset;
+        }
+        Ok(by_size.max(by_age.min(demands.first_offset())))
+    }
+}
+
+/// Finds the offset of a segment's first entry appended at or after `cutoff_ms`. Append times never
+/// decrease, which allows a binary search.
+fn first_appended_since(
+    log: &LogReader,
+    segment: &SegmentInfo,
+    cutoff_ms: i64,
+) -> Result<u64, StorageError> {
+    let (mut low, mut high) = (segment.first_index, segment.end_index);
+    let mut offset = segment.base_offset;
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match log.entries_verified_if(middle, middle + 1, 0, |_| false)?.first() {
+            Some(entry) if entry.meta.append_time_ms < cutoff_ms => {
+                (low, offset) = (middle + 1, entry.end_offset());
+            }
+            _ => high = middle,
+        }
+    }
+    Ok(offset)
+}

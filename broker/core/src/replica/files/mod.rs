@@ -1,0 +1,8 @@
+//! Replicas' directories and checkpoints, and the health of their disk.
+
+pub(super) mod checkpoint;
+pub(super) mod create;
+pub(super) mod directories;
+pub(super) mod full_disk;
+pub(super) mod scrubber;
+pub(super) mod staging;

@@ -1,0 +1,14 @@
+//! The threads that drive replicas and sync their logs, and the queues between them.
+
+pub(super) mod background;
+pub(super) mod deferral;
+pub(super) mod delayed_commits;
+pub(super) mod file_tasks;
+pub(super) mod inbox;
+pub(super) mod input;
+pub(super) mod peer_heartbeats;
+pub(super) mod published;
+pub(super) mod sync_pacer;
+pub(super) mod syncer;
+pub(super) mod worker;
+pub(super) mod worker_replica;

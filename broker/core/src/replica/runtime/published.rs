@@ -1,0 +1,57 @@
+//! The per-replica state that a worker publishes, which handles read without waiting for the
+//! worker.
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::locks::RankedLock;
+use crate::metrics::TopicTraffic;
+use crate::replica::cleanup::compaction_policy::CompactionTriggers;
+use crate::replica::core::{Quarantine, ReplicaView, UnstableTransaction};
+use crate::replica::members::{Follower, Members};
+use crate::replica::options::PartitionSettings;
+use crate::replica::partition_reader::PartitionReader;
+
+/// Announces a leadership transfer, which starts once the sender is used or dropped.
+pub type TransferNotice = oneshot::Sender<()>;
+
+/// The state shared between a replica's worker and its handles.
+#[derive(Debug)]
+pub struct SharedState {
+    pub group: u64,
+    pub replica: u64,
+    pub node: u64,
+    /// The membership, which is replaced as a whole on every change.
+    pub members: RankedLock<RwLock<Arc<Members>>>,
+    pub reader: PartitionReader,
+    pub settings: RankedLock<Mutex<PartitionSettings>>,
+    pub(crate) compaction_triggers: RankedLock<Mutex<CompactionTriggers>>,
+    /// The greatest offset up to which a stepwise compaction has read keys since the replica opened.
+    pub(crate) superseding_end: AtomicU64,
+    /// The longest that retention waits for an open transaction.
+    pub(crate) transaction_wait_ms: AtomicU32,
+    /// The last entry that is applied and durable here.
+    pub(crate) durable_applied: AtomicU64,
+    pub view: watch::Sender<ReplicaView>,
+    /// The leader's view of its followers, refreshed a few times a second.
+    pub followers: RankedLock<Mutex<Vec<Follower>>>,
+    /// Oldest first. Updated before `view`.
+    pub transactions: RankedLock<Mutex<Vec<UnstableTransaction>>>,
+    /// Set once the partition's queues have had a leader on this node.
+    pub(crate) transfer_notices: RankedLock<Mutex<Option<mpsc::Sender<TransferNotice>>>>,
+    pub quarantined: OnceLock<Quarantine>,
+    /// The topic's traffic counters, cached so that counting produce and fetch traffic takes no
+    /// lock.
+    pub traffic: OnceLock<Arc<TopicTraffic>>,
+}
+
+impl SharedState {
+    /// Returns the last index that is both applied and durable. Raft never overwrites entries up to
+    /// it.
+    pub(crate) fn durable_applied_index(&self) -> u64 {
+        self.durable_applied.load(Ordering::Acquire)
+    }
+}

@@ -1,0 +1,774 @@
+//! The worker, which drives many cores.
+//!
+//! Each iteration drains the inbox, steps and ticks the cores, and submits their proposals. It then
+//! sends one request to the syncer, one batch to each peer node, and the responses to clients. It
+//! never waits for an fsync or a socket.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use highwater_proto::internal::{GroupMessage, PeerBatch};
+use highwater_storage::{DiskReserve, HardState};
+use litemap::LiteMap;
+use raft::eraftpb::Message;
+use tokio::sync::{mpsc, oneshot};
+
+use super::delayed_commits::DelayedCommits;
+use super::file_tasks::{FileTask, FileTasks, SharedJournal};
+use super::input::{GroupSyncPoint, Input, MaySync, Queue};
+use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
+use super::sync_pacer::SyncUrgency;
+use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
+use super::worker_replica::Replica;
+use crate::env::Clock;
+use crate::error::BrokerError;
+use crate::metrics::Metrics;
+use crate::replica::cleanup::retention;
+use crate::replica::convert;
+use crate::replica::core::{Core, CoreResponse, Effects, Proposal};
+use crate::replica::files::full_disk::DiskMonitor;
+use crate::replica::options::{PeerSender, SegmentTransfer};
+use crate::time::{ClusterClock, TimeReport};
+
+/// Payload bytes at which a peer batch is sent and a new one started.
+const PEER_BATCH_BYTES: usize = 3 << 20;
+/// Retention checks between two deletions of acknowledged records within a segment.
+const ACKNOWLEDGED_TRIM_CHECKS: u32 = 9;
+/// Ticks between attempts to refill the disk reserve.
+const RESERVE_TICKS: u64 = 8;
+/// Ticks between refreshes of the follower state that a leader publishes.
+const FOLLOWERS_TICKS: u64 = 4;
+/// Ticks between clock readings sent to peers. The first is sent when a peer becomes reachable.
+const SEND_CLOCK_TICKS: u64 = 32;
+/// Ticks between writes of log progress to the journal. The recorded progress reveals lost entries
+/// when a log is opened.
+const PROGRESS_TICKS: u64 = 16;
+
+/// The response channel and arrival time of each pending request, by token.
+type PendingRequests = HashMap<u64, (oneshot::Sender<Result<CoreResponse, BrokerError>>, Duration)>;
+
+/// The action that the calling thread must take after an iteration.
+pub(crate) enum IterationResult {
+    Nothing,
+    /// Sync immediately. The syncer is blocked until then.
+    SyncInline(InlineSyncPermit),
+    /// The worker has stopped.
+    Stopped,
+}
+
+/// A set of cores and their pending requests.
+pub struct Worker {
+    pub inbox: Arc<dyn Queue>,
+    pub(crate) syncer: Arc<Syncer>,
+    pub(crate) file_tasks: FileTasks,
+    pub(crate) journal: Arc<SharedJournal>,
+    pub outbox: Arc<dyn PeerSender>,
+    pub clock: Arc<dyn Clock>,
+    pub(crate) cluster_clock: Arc<ClusterClock>,
+    pub metrics: Arc<Metrics>,
+    pub(crate) pulls: mpsc::UnboundedSender<SegmentTransfer>,
+    pub tick: Duration,
+    pub(crate) retention_check: Duration,
+    pub reserve: Arc<DiskReserve>,
+    pub(crate) disk: DiskMonitor,
+    pub(crate) fatal: Arc<dyn Fn(String) + Send + Sync>,
+    pub(crate) leader_changed: Arc<dyn Fn(u64, u64, u64) + Send + Sync>,
+    /// Boxed, because B-tree nodes are about half empty and the values are large.
+    pub replicas: BTreeMap<u64, Box<Replica>>,
+    pub pending: PendingRequests,
+    pub(crate) next_token: u64,
+    pub dirty: Vec<u64>,
+    /// Groups with log progress to record in the journal.
+    pub(crate) groups_with_progress: Vec<u64>,
+    /// Groups due for a retention check: periodically all of them, and size-limited ones when they
+    /// start a new segment.
+    pub(crate) retention_due: Vec<u64>,
+    /// The groups that tick.
+    pub(crate) awake: BTreeSet<u64>,
+    /// Sleeping groups, by the tick of their next check. Some may have woken since.
+    pub(crate) wake_timers: BTreeMap<u64, Vec<u64>>,
+    pub(crate) heartbeats: Arc<PeerHeartbeats>,
+    pub(crate) liveness: Liveness,
+    pub election_ticks: u32,
+    pub feature_level: u32,
+    pub(crate) ticks: u64,
+    /// A copy of `ticks` for other threads.
+    pub(crate) shared_ticks: Arc<AtomicU64>,
+    /// The number of quarantines so far, readable by other threads.
+    pub(crate) quarantines: Arc<AtomicU64>,
+    /// Commit messages that have not been sent yet.
+    pub(crate) delayed_commits: DelayedCommits,
+    /// Whether submitting threads may fsync inline on a fast disk.
+    pub(crate) may_sync_inline: bool,
+    pub(crate) next_tick: Duration,
+    pub(crate) next_retention: Duration,
+    /// The input buffer, reused between iterations.
+    pub inputs: Vec<Input>,
+    /// When the current iteration started.
+    pub now: Duration,
+}
+
+impl Worker {
+    /// Returns the time until the next tick or delayed commit is due.
+    pub(crate) fn until_due(&self) -> Duration {
+        let due_at =
+            self.delayed_commits.due_at().map_or(self.next_tick, |at| at.min(self.next_tick));
+        due_at.saturating_sub(self.clock.monotonic())
+    }
+
+    /// Runs one iteration over all queued inputs. On the worker's own thread, it also
+    /// ticks and applies retention.
+    pub(crate) fn run_once(&mut self, may_sync: MaySync, on_own_thread: bool) -> IterationResult {
+        let mut inputs = std::mem::take(&mut self.inputs);
+        self.inbox.take(&mut inputs);
+        self.now = self.clock.monotonic();
+        let urgency = inputs.iter().filter_map(Input::sync_urgency).max();
+        for input in inputs.drain(..) {
+            if matches!(input, Input::Stop) {
+                self.finish();
+                return IterationResult::Stopped;
+            }
+            self.handle(input);
+        }
+        self.inputs = inputs;
+        let now = self.now;
+        if on_own_thread && now >= self.next_tick {
+            // Tick only once after a stall, so that the stall is not mistaken for missed
+            // heartbeats.
+            self.next_tick = now + self.tick;
+            self.tick();
+        }
+        if on_own_thread && now >= self.next_retention {
+            self.next_retention = now + self.retention_check;
+            self.retention_due = self.replicas.keys().copied().collect();
+        }
+        if on_own_thread {
+            self.apply_retention();
+        }
+        self.propose();
+        let none_delayed = self.delayed_commits.due_at().is_none();
+        let result = self.flush(may_sync, urgency.unwrap_or(SyncUrgency::Awaited));
+        let started_delaying = none_delayed && self.delayed_commits.due_at().is_some();
+        if !on_own_thread && (started_delaying || !self.retention_due.is_empty()) {
+            self.inbox.wake();
+        }
+        result
+    }
+
+    fn handle(&mut self, input: Input) {
+        match input {
+            Input::Step { group, node, message, wants_appended, urgency: _ } => {
+                if let Some(message) = self.defer_if_files_needed(group, node, message) {
+                    self.with_core(group, |core, effects| {
+                        let from = message.from;
+                        let checked = core.check_sender_node(from, node);
+                        let outcome =
+                            checked.and_then(|()| core.step(message, wants_appended, effects));
+                        log_rejection(group, from, outcome);
+                    });
+                }
+            }
+            Input::PeerAppended { node, ack } => {
+                self.with_core(ack.group_id, |core, effects| {
+                    let checked = core.check_sender_node(ack.from_replica, node);
+                    let outcome = checked.map(|()| core.peer_appended(&ack, effects));
+                    log_rejection(ack.group_id, ack.from_replica, outcome);
+                });
+            }
+            Input::Quiesce { node, incoming } => {
+                self.with_core(incoming.group_id, |core, effects| {
+                    let outcome = core.check_sender_node(incoming.from_replica, node);
+                    let outcome = outcome.map(|()| core.step_quiesce(&incoming, effects));
+                    log_rejection(incoming.group_id, incoming.from_replica, outcome);
+                });
+            }
+            Input::Propose { group, body, response } => {
+                if let Some((token, replica)) = self.register_request(group, response) {
+                    replica.proposals.push(Proposal { token, body });
+                }
+            }
+            Input::ReadIndex { group, response } => {
+                if let Some((token, replica)) = self.register_request(group, response) {
+                    replica.read_index_tokens.push(token);
+                }
+            }
+            Input::Progress { group, response } => {
+                let _ = response.send(self.replicas.get(&group).and_then(|it| it.core.progress()));
+            }
+            Input::Producers { group, response } => {
+                if let Some(replica) = self.replicas.get(&group) {
+                    let _ = response.send(replica.core.describe_producers());
+                }
+            }
+            Input::Queues { group, response } => {
+                if let Some(replica) = self.replicas.get(&group) {
+                    let _ = response.send(replica.core.queue_states().clone());
+                }
+            }
+            Input::QueueFloors { group, response } => {
+                if let Some(replica) = self.replicas.get(&group) {
+                    let _ = response.send(replica.core.queue_floors());
+                }
+            }
+            Input::RelayOwners { group, response } => {
+                if let Some(replica) = self.replicas.get(&group) {
+                    let _ = response.send(replica.core.relay_owners());
+                }
+            }
+            Input::Synced(synced) => {
+                for GroupSyncPoint { group, number, point } in synced {
+                    self.with_core(group, |core, effects| core.persisted(number, &point, effects));
+                }
+            }
+            Input::Discard { group, stored } => {
+                self.with_core(group, |core, effects| {
+                    core.discard(stored.map(|stored| *stored), effects)
+                });
+            }
+            Input::Add(replica) => {
+                let group = replica.shared.group;
+                let known = self.replicas.entry(group).insert_entry(replica);
+                known.into_mut().core.set_feature_level(self.feature_level);
+                self.with_core(group, Core::start);
+            }
+            Input::Remove { group, done } => {
+                self.awake.remove(&group);
+                if let Some(replica) = self.replicas.remove(&group) {
+                    // Save the replica's progress, so that a later reopening knows which entries
+                    // were durable.
+                    self.save([&replica.core].into_iter());
+                    self.abandon(replica);
+                }
+                self.syncer.remove(group, done);
+            }
+            Input::Seal { group, done } => {
+                self.with_core(group, Core::seal);
+                let _ = done.send(());
+            }
+            Input::Compacted { group, staged, done } => {
+                let mut installed = false;
+                self.with_core(group, |core, effects| {
+                    installed = core.install_compacted(staged, effects)
+                });
+                let _ = done.send(installed);
+            }
+            Input::Received { group, message, staged } => {
+                if let Some(replica) = self.replicas.get_mut(&group) {
+                    replica.is_fetching_segments = false;
+                }
+                match staged {
+                    Ok(staged) => self.with_core(group, |core, effects| {
+                        let from = message.from;
+                        log_rejection(group, from, core.step_snapshot(message, staged, effects));
+                    }),
+                    Err(why) => {
+                        // The leader will send a new snapshot.
+                        tracing::warn!(group, %why, "the compacted segments of a snapshot could not be fetched");
+                    }
+                }
+            }
+            Input::Damaged { group, why } => {
+                self.with_core(group, |core, effects| core.quarantine_corrupt(why, effects));
+            }
+            Input::FeatureLevel(level) => {
+                self.feature_level = level;
+                self.replicas
+                    .values_mut()
+                    .for_each(|replica| replica.core.set_feature_level(level));
+            }
+            Input::Configure { group, settings } => {
+                if let Some(replica) = self.replicas.get_mut(&group) {
+                    replica.core.log_mut().set_segment_bytes(settings.segment_bytes);
+                    *replica.shared.settings.lock() = settings;
+                    replica.settings = settings;
+                }
+            }
+            Input::Transfer { group, to, response } => {
+                let mut chosen = None;
+                self.with_core(group, |core, effects| {
+                    chosen = core.transfer_leadership(to, effects)
+                });
+                let _ = response.send(chosen);
+            }
+            Input::Unreachable { node } => self.unreachable(node),
+            Input::Disconnected { node } => {
+                self.for_each_core(|core, effects| core.leader_lost(node, effects));
+            }
+            Input::Stop => {}
+        }
+    }
+
+    /// Registers a request and returns the token that its response will carry.
+    fn register_request(
+        &mut self,
+        group: u64,
+        response: oneshot::Sender<Result<CoreResponse, BrokerError>>,
+    ) -> Option<(u64, &mut Replica)> {
+        let token = self.next_token;
+        self.next_token += 1;
+        let Some(replica) = self.replicas.get_mut(&group) else {
+            let _ = response.send(Err(BrokerError::NotLeader { leader: None }));
+            return None;
+        };
+        self.pending.insert(token, (response, self.now));
+        mark_dirty(&mut self.dirty, replica);
+        Some((token, replica))
+    }
+
+    /// Returns the message, unless it is a snapshot whose compacted segments must be fetched first.
+    fn defer_if_files_needed(
+        &mut self,
+        group: u64,
+        from_node: u64,
+        message: Message,
+    ) -> Option<Message> {
+        let Some(replica) = self.replicas.get_mut(&group) else { return Some(message) };
+        let Some(manifest) = replica.core.segments_to_fetch(&message) else { return Some(message) };
+        if replica.is_fetching_segments {
+            return None;
+        }
+        tracing::info!(group, from_node, bytes = manifest.bytes(), "fetching compacted segments");
+        let inbox = Arc::clone(&self.inbox);
+        let transfer = SegmentTransfer {
+            group,
+            from_node,
+            receiver: replica.shared.reader.compacted.receiver(manifest),
+            done: Box::new(move |staged| inbox.push(Input::Received { group, message, staged })),
+        };
+        replica.is_fetching_segments = self.pulls.send(transfer).is_ok();
+        None
+    }
+
+    /// Fails all pending requests of a removed replica.
+    fn abandon(&mut self, mut replica: Box<Replica>) {
+        replica.core.abandon(&mut replica.effects);
+        for quiesce in std::mem::take(&mut replica.effects.quiesces) {
+            if let Some(node) = replica.core.node_of(quiesce.to_replica) {
+                self.outbox
+                    .send(node, PeerBatch { quiesces: vec![quiesce], ..PeerBatch::default() });
+            }
+        }
+        let proposals = replica.proposals.into_iter().map(|proposal| proposal.token);
+        for token in proposals.chain(replica.read_index_tokens) {
+            let rejection = BrokerError::NotLeader { leader: None };
+            replica.effects.responses.push((token, Err(rejection)));
+        }
+        self.respond(replica.effects.responses);
+        // Wake the readers that wait for its records.
+        replica.shared.view.send_modify(|view| {
+            view.is_leader = false;
+            view.is_in_service = false;
+        });
+    }
+
+    /// Calls a core and marks it for this iteration's flush.
+    fn with_core(&mut self, group: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            call(&mut replica.core, &mut replica.effects);
+            mark_dirty(&mut self.dirty, replica);
+        }
+    }
+
+    /// Calls every core, and marks those that the call woke up.
+    fn for_each_core(&mut self, mut call: impl FnMut(&mut Core, &mut Effects)) {
+        for replica in self.replicas.values_mut() {
+            let was_asleep = replica.core.is_asleep();
+            call(&mut replica.core, &mut replica.effects);
+            if was_asleep && !replica.core.is_asleep() {
+                mark_dirty(&mut self.dirty, replica);
+            }
+        }
+    }
+
+    fn tick(&mut self) {
+        self.ticks += 1;
+        self.shared_ticks.store(self.ticks, Ordering::Relaxed);
+        self.refill_reserve();
+        for change in self.liveness.tick(&self.heartbeats, self.election_ticks) {
+            match change {
+                Change::Unresponsive(node) => {
+                    self.for_each_core(|core, effects| core.node_unresponsive(node, effects));
+                }
+                Change::Responsive(node) => {
+                    self.for_each_core(|core, effects| core.node_responsive(node, effects));
+                    self.send_clock([node]);
+                }
+            }
+        }
+        self.check_wake_timers();
+        if self.ticks.is_multiple_of(PROGRESS_TICKS) {
+            self.record_progress();
+        }
+        if self.ticks.is_multiple_of(SEND_CLOCK_TICKS) {
+            self.send_clock(self.liveness.live().iter().copied());
+        }
+        self.metrics.replicas_asleep(self.replicas.len() - self.awake.len());
+        for group in &self.awake {
+            let Some(replica) = self.replicas.get_mut(group) else { continue };
+            replica.core.tick(self.liveness.live(), &mut replica.effects);
+            // Staggered, so that thousands of groups do not all refresh on the same tick.
+            if (self.ticks + group).is_multiple_of(FOLLOWERS_TICKS) && replica.core.is_leader() {
+                *replica.shared.followers.lock() = replica.core.followers();
+            }
+            let elections = replica.core.elections();
+            self.metrics.elections_started(elections - replica.elections_counted);
+            replica.elections_counted = elections;
+            mark_dirty(&mut self.dirty, replica);
+        }
+    }
+
+    /// Records the progress of logs that have advanced, repeating until they are fully committed. A
+    /// file thread does the write, because the journal may have to start a new file.
+    fn record_progress(&mut self) {
+        let mut reached = Vec::with_capacity(self.groups_with_progress.len());
+        self.groups_with_progress.retain(|group| {
+            let Some(replica) = self.replicas.get_mut(group) else { return false };
+            let (now, is_fully_committed) = replica.core.log_progress();
+            reached.push((replica.core.journal_key(), now));
+            replica.has_progress = !is_fully_committed;
+            replica.has_progress
+        });
+        if !reached.is_empty() {
+            self.file_tasks.submit(0, FileTask::RecordProgress(reached));
+        }
+    }
+
+    /// Sends the wall-clock time to peers, which derive the cluster time from it.
+    fn send_clock(&self, nodes: impl IntoIterator<Item = u64>) {
+        let TimeReport { clock_ms, cluster_time_ms } = self.cluster_clock.report();
+        for node in nodes {
+            self.outbox.send(node, PeerBatch { clock_ms, cluster_time_ms, ..PeerBatch::default() });
+        }
+    }
+
+    /// Renews or ends the sleep of replicas whose timers have expired.
+    fn check_wake_timers(&mut self) {
+        let later = self.wake_timers.split_off(&(self.ticks + 1));
+        for group in std::mem::replace(&mut self.wake_timers, later).into_values().flatten() {
+            let Some(replica) = self.replicas.get_mut(&group) else { continue };
+            if replica.wake_timer.has_expired(self.ticks) {
+                replica.core.sleep_expired(self.liveness.live(), &mut replica.effects);
+                mark_dirty(&mut self.dirty, replica);
+            }
+        }
+    }
+
+    /// Updates whether a replica needs ticks after an iteration, and sets its timer if it sleeps.
+    fn update_sleep_state(&mut self, group: u64) {
+        let Some(replica) = self.replicas.get_mut(&group) else { return };
+        if let Some(tick) = replica.wake_timer.update(&replica.core, self.ticks) {
+            self.wake_timers.entry(tick).or_default().push(group);
+        }
+        if replica.core.is_asleep() {
+            self.awake.remove(&group);
+        } else {
+            self.awake.insert(group);
+        }
+    }
+
+    /// Refills the disk reserve once there is space, which lets publishing resume.
+    fn refill_reserve(&self) {
+        let was_intact = self.reserve.is_intact();
+        let needs_no_refill = was_intact && !self.reserve.polls_free_space();
+        if needs_no_refill || !self.ticks.is_multiple_of(RESERVE_TICKS) {
+            return;
+        }
+        match self.reserve.refill() {
+            Ok(()) if was_intact => {}
+            Ok(()) => tracing::info!("the disk space reserve is restored"),
+            Err(error) if was_intact => {
+                tracing::warn!(%error, "the disk is nearly full; publishing is paused until space is freed");
+            }
+            Err(error) => tracing::debug!(%error, "the disk is still full"),
+        }
+    }
+
+    fn unreachable(&mut self, node: u64) {
+        for replica in self.replicas.values_mut().filter(|replica| replica.core.is_leader()) {
+            let members = replica.core.nodes().iter().filter(|(_, on)| **on == node);
+            let replicas_on_node: Vec<u64> = members.map(|(id, _)| *id).collect();
+            for id in replicas_on_node {
+                replica.core.peer_unreachable(id);
+            }
+        }
+    }
+
+    fn propose(&mut self) {
+        let now_ms = self.cluster_clock.wall_ms();
+        for group in &self.dirty {
+            let Some(replica) = self.replicas.get_mut(group) else { continue };
+            if !replica.proposals.is_empty() {
+                let proposals = std::mem::take(&mut replica.proposals);
+                replica.core.propose(proposals, now_ms, &mut replica.effects);
+            }
+            if !replica.read_index_tokens.is_empty() {
+                let read_index_tokens = std::mem::take(&mut replica.read_index_tokens);
+                replica.core.read_index(read_index_tokens, &mut replica.effects);
+            }
+        }
+    }
+
+    fn apply_retention(&mut self) {
+        if self.retention_due.is_empty() {
+            return;
+        }
+        let now = retention::CheckTime {
+            wall_ms: self.cluster_clock.retention_ms(),
+            monotonic: self.now,
+        };
+        let trim_delay = match self.disk.is_nearly_full() {
+            true => Duration::ZERO,
+            false => self.retention_check.saturating_mul(ACKNOWLEDGED_TRIM_CHECKS),
+        };
+        for group in std::mem::take(&mut self.retention_due) {
+            let Some(replica) = self.replicas.get_mut(&group) else { continue };
+            replica.retention_checked_at = replica.core.log_mut().active_first_index();
+            let wait_ms = replica.shared.transaction_wait_ms.load(Ordering::Relaxed);
+            let proposal = retention::check(
+                &mut replica.core,
+                &replica.settings,
+                wait_ms,
+                now,
+                &mut replica.future_segments,
+                &mut replica.effects,
+            );
+            mark_dirty(&mut self.dirty, replica);
+            let trim = replica.acknowledged_trim.check(&mut replica.core, wait_ms, now, trim_delay);
+            if let Some(offset) = proposal.max(trim) {
+                let token = self.next_token;
+                self.next_token += 1;
+                let body = crate::replica::core::ProposalBody::AdvanceLogStart(offset);
+                replica.proposals.push(Proposal { token, body });
+                mark_dirty(&mut self.dirty, replica);
+            }
+        }
+    }
+
+    /// Executes an iteration's effects. The sync starts first, and runs while messages and
+    /// responses are sent.
+    fn flush(&mut self, may_sync: MaySync, urgency: SyncUrgency) -> IterationResult {
+        let mut request = SyncRequest::default();
+        request.backlog.urgency = urgency;
+        let mut hard_states: Vec<(u64, HardState)> = Vec::new();
+        let mut batches: LiteMap<u64, PeerBatch> = LiteMap::new();
+        let mut bytes: LiteMap<u64, usize> = LiteMap::new();
+        let mut responses = Vec::new();
+        let mut messages = self.delayed_commits.take_due(self.now);
+        for group in std::mem::take(&mut self.dirty) {
+            let Some(replica) = self.replicas.get_mut(&group) else { continue };
+            replica.dirty = false;
+            let effects = std::mem::take(&mut replica.effects);
+            if let Some(persist) = effects.persist {
+                let key = replica.core.journal_key();
+                hard_states.extend(persist.hard_state.map(|hard_state| (key, hard_state)));
+                let (number, point) = (persist.number, persist.point);
+                request.points.push(GroupSyncPoint { group, number, point });
+            }
+            for checkpoint in effects.checkpoints {
+                let files = replica.core.files().clone();
+                let task = FileTask::Checkpoint(files, replica.core.reader(), Box::new(checkpoint));
+                request.checkpoints.push((group, task));
+            }
+            if let Some(discard) = effects.discard {
+                let worker = Arc::clone(&self.inbox);
+                self.file_tasks.submit(group, FileTask::Discard { group, discard, worker });
+            }
+            for discarded in effects.discarded {
+                self.file_tasks.submit(group, FileTask::Remove(discarded));
+            }
+            request.backlog.bytes += effects.appended_bytes;
+            request.backlog.entries += effects.appended_entries;
+            if effects.appended_entries > 0 {
+                self.metrics.append_done(effects.appended_bytes, effects.appended_entries);
+                if !replica.has_progress {
+                    replica.has_progress = true;
+                    self.groups_with_progress.push(group);
+                }
+                if replica.settings.retention_bytes.is_some()
+                    && replica.core.log_mut().active_first_index() != replica.retention_checked_at
+                {
+                    self.retention_due.push(group);
+                }
+            }
+            for outbound in effects.messages {
+                // Every node waits for metadata commits, so never delay those.
+                let to_send = if replica.core.has_state_machine() {
+                    Some(outbound)
+                } else {
+                    self.delayed_commits.delay_if_commit_only(group, outbound, self.now)
+                };
+                messages.extend(to_send.map(|outbound| (group, outbound)));
+            }
+            for ack in effects.appended {
+                if let Some(node) = replica.core.node_of(ack.to_replica) {
+                    batches.entry(node).or_default().appended.push(ack);
+                }
+            }
+            for quiesce in effects.quiesces {
+                if let Some(node) = replica.core.node_of(quiesce.to_replica) {
+                    batches.entry(node).or_default().quiesces.push(quiesce);
+                }
+            }
+            publish(replica, &self.metrics, &*self.leader_changed, &self.quarantines);
+            responses.extend(effects.responses);
+            self.update_sleep_state(group);
+        }
+        for (group, outbound) in messages {
+            let Some(replica) = self.replicas.get(&group) else { continue };
+            let Some(node) = replica.core.node_of(outbound.message.to) else { continue };
+            let size = bytes.entry(node).or_insert(0);
+            *size += outbound.message.entries.iter().map(|e| e.data.len()).sum::<usize>();
+            let batch = batches.entry(node).or_default();
+            batch.may_delay_sync = urgency == SyncUrgency::Background;
+            batch.messages.push(GroupMessage {
+                group_id: group,
+                message: Some(convert::to_wire(outbound.message)),
+                wants_appended: outbound.wants_appended,
+            });
+            if *size >= PEER_BATCH_BYTES {
+                let sent = std::mem::take(batch);
+                send(&*self.outbox, &self.metrics, &*self.inbox, node, sent, *size);
+                *size = 0;
+            }
+        }
+        // Do not sync inline if that would delay outgoing messages or responses.
+        let has_output = !responses.is_empty() || !batches.is_empty();
+        let is_awaited = urgency == SyncUrgency::Awaited;
+        let sync_inline = self.may_sync_inline && is_awaited && !has_output;
+        let may_sync = if sync_inline { may_sync } else { MaySync::No };
+        let result = self.start_sync(request, &hard_states, may_sync);
+        if matches!(result, IterationResult::Stopped) {
+            return result;
+        }
+        for (node, batch) in batches {
+            if batch != PeerBatch::default() {
+                let size = bytes.get(&node).copied().unwrap_or(0);
+                send(&*self.outbox, &self.metrics, &*self.inbox, node, batch, size);
+            }
+        }
+        self.respond(responses);
+        result
+    }
+
+    fn respond(&mut self, responses: Vec<(u64, Result<CoreResponse, BrokerError>)>) {
+        let now = self.clock.monotonic();
+        for (token, response) in responses {
+            if let Some((waiting, since)) = self.pending.remove(&token) {
+                if response
+                    .as_ref()
+                    .is_ok_and(|response| !matches!(response, CoreResponse::LeadershipConfirmed(_)))
+                {
+                    self.metrics.commit_latency(now.saturating_sub(since).as_secs_f64());
+                }
+                let _ = waiting.send(response);
+            }
+        }
+    }
+
+    fn start_sync(
+        &mut self,
+        mut request: SyncRequest,
+        hard_states: &[(u64, HardState)],
+        may_sync: MaySync,
+    ) -> IterationResult {
+        if !hard_states.is_empty() {
+            if let Err(error) = self.journal.lock().put(hard_states) {
+                // Without the journal, no vote may be cast and no entry of a new term acknowledged.
+                (self.fatal)(format!("the hard-state journal cannot be written: {error}"));
+                return IterationResult::Stopped;
+            }
+            request.journal = true;
+        }
+        if !request.journal && request.checkpoints.is_empty() && request.points.is_empty() {
+            return IterationResult::Nothing;
+        }
+        let permit = self.syncer.submit(request, may_sync);
+        permit.map_or(IterationResult::Nothing, IterationResult::SyncInline)
+    }
+
+    /// Writes the hard state and progress of stopping replicas to the journal.
+    fn save<'a>(&self, cores: impl Iterator<Item = &'a Core>) {
+        let known = cores.map(|core| {
+            let key = core.journal_key();
+            ((key, core.hard_state()), (key, core.log_progress().0))
+        });
+        let (states, reached): (Vec<_>, Vec<_>) = known.unzip();
+        let mut journal = self.journal.lock();
+        if let Err(error) = journal.put(&states).and_then(|()| journal.record_progress(&reached)) {
+            tracing::warn!(%error, "cannot save the hard states of stopping replicas");
+        }
+    }
+
+    /// Saves all hard states on shutdown, which speeds up the next start and lets it detect lost
+    /// entries.
+    fn finish(&mut self) {
+        self.save(self.replicas.values().map(|replica| &replica.core));
+        self.syncer.submit(SyncRequest { journal: true, ..SyncRequest::default() }, MaySync::No);
+    }
+}
+
+fn log_rejection(group: u64, from: u64, outcome: Result<(), String>) {
+    if let Err(why) = outcome {
+        tracing::debug!(group, from, %why, "rejected a message from a peer");
+    }
+}
+
+fn mark_dirty(dirty: &mut Vec<u64>, replica: &mut Replica) {
+    if !replica.dirty {
+        replica.dirty = true;
+        dirty.push(replica.shared.group);
+    }
+}
+
+fn send(
+    outbox: &dyn PeerSender,
+    metrics: &Metrics,
+    inbox: &dyn Queue,
+    node: u64,
+    batch: PeerBatch,
+    bytes: usize,
+) {
+    let messages = batch.messages.len() as u64;
+    if outbox.send(node, batch) {
+        metrics.raft_messages_sent(messages, bytes as u64);
+    } else {
+        metrics.raft_messages_dropped(messages);
+        inbox.push(Input::Unreachable { node });
+    }
+}
+
+/// Publishes a replica's changed state to readers and request routing.
+fn publish(
+    replica: &mut Replica,
+    metrics: &Metrics,
+    leader_changed: &(dyn Fn(u64, u64, u64) + Send + Sync),
+    quarantines: &AtomicU64,
+) {
+    replica.shared.durable_applied.store(replica.core.durable_applied_index(), Ordering::Release);
+    if let Some(members) = replica.core.take_changed_members() {
+        *replica.shared.members.write() = Arc::new(members);
+        *replica.shared.followers.lock() = replica.core.followers();
+    }
+    if let Some(transactions) = replica.core.take_changed_transactions() {
+        *replica.shared.transactions.lock() = transactions;
+    }
+    let now = replica.core.view();
+    let mut before = now;
+    replica.shared.view.send_if_modified(|view| {
+        before = std::mem::replace(view, now);
+        before != now
+    });
+    if (before.leader, before.term, before.is_leader) != (now.leader, now.term, now.is_leader) {
+        metrics.leader_changes(u64::from(before.leader != now.leader && now.leader != 0));
+        let node = replica.core.leader_node().unwrap_or(0);
+        leader_changed(replica.shared.group, node, now.term);
+        *replica.shared.followers.lock() = replica.core.followers();
+    }
+    if let Some(quarantine) = replica.core.quarantined()
+        && replica.shared.quarantined.set(quarantine.clone()).is_ok()
+    {
+        quarantines.fetch_add(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,84 @@
+//! A replica's Raft [`Core`], together with the state that its worker thread keeps for it.
+
+use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::watch;
+
+use super::published::SharedState;
+use crate::locks::{Rank, RankedLock};
+use crate::replica::cleanup::deletion::TRANSACTION_WAIT_MS_DEFAULT;
+use crate::replica::cleanup::retention::{AcknowledgedTrim, FutureSegments};
+use crate::replica::core::{Core, Effects, Proposal, WakeTimer};
+use crate::replica::options::PartitionSettings;
+
+/// A replica as its worker thread holds it.
+pub struct Replica {
+    pub(crate) core: Core,
+    pub shared: Arc<SharedState>,
+    pub settings: PartitionSettings,
+    pub effects: Effects,
+    pub(crate) proposals: Vec<Proposal>,
+    /// Tokens of this iteration's ReadIndex requests, which share one round.
+    pub(crate) read_index_tokens: Vec<u64>,
+    pub dirty: bool,
+    /// The log has advanced since its progress was last recorded in the journal.
+    pub has_progress: bool,
+    pub(crate) wake_timer: WakeTimer,
+    /// The files of a snapshot are being fetched.
+    pub(crate) is_fetching_segments: bool,
+    pub(crate) elections_counted: u64,
+    /// The active segment's first index at the last retention check. A change means that a new
+    /// segment has started, so the size limit may be exceeded.
+    pub(crate) retention_checked_at: u64,
+    /// Segments with timestamps in the future.
+    pub(crate) future_segments: FutureSegments,
+    pub(crate) acknowledged_trim: AcknowledgedTrim,
+}
+
+impl Replica {
+    /// Wraps a core and creates the state that is shared with its handles.
+    pub(crate) fn new(core: Core, settings: PartitionSettings, node: u64) -> Self {
+        let shared = Arc::new(SharedState {
+            group: core.group(),
+            replica: core.replica(),
+            node,
+            members: RankedLock::new(Rank::Leaf, RwLock::new(Arc::new(core.members()))),
+            reader: core.partition_reader(),
+            settings: RankedLock::new(Rank::Leaf, Mutex::new(settings)),
+            compaction_triggers: RankedLock::new(Rank::Leaf, Mutex::default()),
+            superseding_end: AtomicU64::new(0),
+            transaction_wait_ms: AtomicU32::new(TRANSACTION_WAIT_MS_DEFAULT),
+            durable_applied: AtomicU64::new(core.durable_applied_index()),
+            view: watch::Sender::new(core.view()),
+            followers: RankedLock::new(Rank::Leaf, Mutex::default()),
+            transactions: RankedLock::new(Rank::Leaf, Mutex::new(core.unstable_transactions())),
+            transfer_notices: RankedLock::new(Rank::Leaf, Mutex::default()),
+            quarantined: OnceLock::new(),
+            traffic: OnceLock::new(),
+        });
+        Self {
+            core,
+            shared,
+            settings,
+            effects: Effects::default(),
+            proposals: Vec::new(),
+            read_index_tokens: Vec::new(),
+            dirty: false,
+            has_progress: false,
+            wake_timer: WakeTimer::default(),
+            is_fetching_segments: false,
+            elections_counted: 0,
+            retention_checked_at: 0,
+            future_segments: FutureSegments::default(),
+            acknowledged_trim: AcknowledgedTrim::default(),
+        }
+    }
+}
+
+impl std::fmt::Debug for Replica {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Replica").field("group", &self.shared.group).finish_non_exhaustive()
+    }
+}

@@ -40,8 +40,7 @@ pub mod cluster {
         ServiceInstances, StartError, TopicView,
     };
 
-    /// Transport-independent traits for traffic between nodes, which `rpc` implements and tests
-    /// replace.
+    /// Transport-independent traits for traffic between nodes.
     pub mod peer {
         pub use highwater_broker_core::cluster::peer::{
             PeerCalls, PeerError, PeerEvents, PeerStreams,
@@ -64,8 +63,7 @@ pub mod env {
     };
 }
 
-/// Request errors, their reason codes and their retry semantics. `rpc/status.rs` maps them to gRPC
-/// statuses.
+/// Request errors, their reason codes and their retry semantics.
 pub mod error {
     pub use highwater_broker_core::error::{
         BrokerError, ConditionError, QueueErrorKind, SchemaErrorKind, TransactionErrorKind,
@@ -105,8 +103,7 @@ pub mod replica {
         };
     }
 
-    /// The handle through which upper layers append to a replica and read its committed records. Reads
-    /// never enter the core.
+    /// The handle that appends to a replica and reads its committed records.
     pub mod handle {
         pub use highwater_broker_core::replica::handle::{
             AppendTicket, PartitionHandle, PartitionStatus, Source,

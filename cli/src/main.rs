@@ -1,7 +1,7 @@
 //! `broker-cli`: administers a cluster, and produces and consumes records.
 //!
 //! Data goes to standard output; notices and errors go to standard error. All gRPC calls go through
-//! the client crate. `docs/cli.md` is the user guide.
+//! the client crate. `docs/reference/cli.md` is the user guide.
 
 mod acl;
 mod args;

@@ -1,5 +1,5 @@
-# Alerts for Highwater. docs/metrics.md lists every series used here except Prometheus' `up`.
-# docs/operations.md has a runbook entry for each alert.
+# Alerts for Highwater. docs/reference/metrics.md lists every series used here except Prometheus' `up`.
+# docs/guides/runbook.md has a runbook entry for each alert.
 # Use one scrape job per cluster: every rule keeps the `job` label to identify the cluster.
 # Tested by rules_test.yml: promtool check rules rules.yml && promtool test rules rules_test.yml
 groups:
@@ -12,7 +12,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} node(s) of {{ $labels.job }} are unreachable"
-          action: "broker-cli cluster health lists them; see docs/operations.md, 'A machine died'"
+          action: "broker-cli cluster health lists them; see docs/guides/runbook.md, 'A machine died'"
 
       - alert: HighwaterNodeNotReady
         expr: highwater_ready == 0
@@ -46,7 +46,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "publishing to {{ $labels.job }} is failing with {{ $labels.reason }}"
-          action: "look up the reason in docs/operations.md; for DISK_FULL, see 'A disk is full'"
+          action: "look up the reason in docs/guides/runbook.md; for DISK_FULL, see 'A disk is full'"
 
       - alert: HighwaterConnectionsRefused
         expr: rate(highwater_connections_refused_total[5m]) > 0
@@ -178,7 +178,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the disk of {{ $labels.instance }} is full, so the node accepts no new records"
-          action: "docs/operations.md, 'A disk is full'"
+          action: "docs/guides/runbook.md, 'A disk is full'"
 
       - alert: HighwaterDiskFullSoon
         # Ignore disks that are at least half free, so that a bulk load does not fire the alert.
@@ -187,7 +187,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the disk of {{ $labels.instance }} is predicted to fill within a day"
-          action: "free space before it fills; see docs/operations.md, 'A disk is full'"
+          action: "free space before it fills; see docs/guides/runbook.md, 'A disk is full'"
 
       - alert: HighwaterFollowerFallsBehind
         # The lag has exceeded 1,000 entries for 15 minutes and is not shrinking.
@@ -205,7 +205,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the replica of {{ $labels.topic }}/{{ $labels.partition }} on {{ $labels.instance }} could not be repaired"
-          action: "docs/operations.md, 'One replica is damaged'"
+          action: "docs/guides/runbook.md, 'One replica is damaged'"
 
       - alert: HighwaterDiskRots
         expr: increase(highwater_scrub_findings_total[1d]) > 0

@@ -18,7 +18,7 @@ tests:
           - exp_labels: {job: highwater, severity: warning}
             exp_annotations:
               summary: "1 node(s) of highwater are unreachable"
-              action: "broker-cli cluster health lists them; see docs/operations.md, 'A machine died'"
+              action: "broker-cli cluster health lists them; see docs/guides/runbook.md, 'A machine died'"
 
   - name: a node is not ready; a restart does not fire
     interval: 1m
@@ -86,7 +86,7 @@ tests:
           - exp_labels: {job: highwater, reason: DISK_FULL, severity: critical}
             exp_annotations:
               summary: "publishing to highwater is failing with DISK_FULL"
-              action: "look up the reason in docs/operations.md; for DISK_FULL, see 'A disk is full'"
+              action: "look up the reason in docs/guides/runbook.md; for DISK_FULL, see 'A disk is full'"
 
   - name: client connections are refused
     interval: 1m
@@ -146,7 +146,7 @@ tests:
           - exp_labels: {job: highwater, instance: n1, topic: orders, partition: "0", severity: critical}
             exp_annotations:
               summary: "the replica of orders/0 on n1 could not be repaired"
-              action: "docs/operations.md, 'One replica is damaged'"
+              action: "docs/guides/runbook.md, 'One replica is damaged'"
 
   - name: a disk has corrupt data
     interval: 1m
@@ -477,7 +477,7 @@ tests:
           - exp_labels: {job: highwater, instance: n1, severity: critical}
             exp_annotations:
               summary: "the disk of n1 is full, so the node accepts no new records"
-              action: "docs/operations.md, 'A disk is full'"
+              action: "docs/guides/runbook.md, 'A disk is full'"
 
   - name: a disk will fill within a day; one that is half empty or fills slowly does not fire
     interval: 1m
@@ -496,4 +496,4 @@ tests:
           - exp_labels: {job: highwater, instance: n1, severity: warning}
             exp_annotations:
               summary: "the disk of n1 is predicted to fill within a day"
-              action: "free space before it fills; see docs/operations.md, 'A disk is full'"
+              action: "free space before it fills; see docs/guides/runbook.md, 'A disk is full'"

@@ -338,7 +338,7 @@ def check_versions(source: helm.Chart, folder: Path) -> None:
     metadata = yaml.safe_load((folder / "Chart.yaml").read_text())
     assert metadata["version"] == metadata["appVersion"] == version, f"Chart.yaml must have the workspace's version, {version}"
     assert Chart(source, {}).broker["image"] == f"highwater:{version}"
-    manual = (folder.parents[2] / "docs/kubernetes.md").read_text()
+    manual = (folder.parents[2] / "docs/guides/kubernetes.md").read_text()
     assert set(re.findall(r"/highwater:(\S+)", manual)) == {version}, "the manual must build the image that the chart uses"
 
 

@@ -1,6 +1,6 @@
 """Where clients observe something else with Highwater than with Kafka, and why.
 
-Each entry also belongs in docs/kafka.md.
+Each entry also belongs in docs/reference/kafka-compatibility.md.
 """
 
 from unittest.mock import ANY

@@ -30,7 +30,7 @@ class Sample:
 
 
 def parse(page: str, text: str) -> list[Sample]:
-    """Returns the page's samples in order. Blocks of `text` are not samples."""
+    """Returns the page's samples in order. Blocks of `text` and `mermaid` are not samples."""
     samples = []
     directives: list[tuple[str, str]] = []
     lines = enumerate(text.splitlines(), 1)
@@ -51,7 +51,7 @@ def parse(page: str, text: str) -> list[Sample]:
                 code += inner + "\n"
             else:
                 raise SampleError(f"{location}: the code block is not closed")
-            if fence[2] != "text":
+            if fence[2] not in ("text", "mermaid"):
                 samples.append(Sample(location, fence[2], textwrap.dedent(code), directives))
             directives = []
         elif directives:

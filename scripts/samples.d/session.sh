@@ -7,7 +7,7 @@ ip link set lo up
 unset http_proxy https_proxy HTTP_PROXY HTTPS_PROXY
 export HIGHWATER_CLI_CONFIG=$PWD/cli.toml PATH=$ROOT/scripts/samples.d/bin:$CLIENTS/bin:$PATH GOPROXY=off
 mkdir target
-ln -s "$BIN" target/release
+ln -s "$BIN" target/quick
 ln -s "$ROOT/scripts" "$CLIENTS/node/node_modules" .
 
 # Records that the sample at location $1 is running, and gives it a log file.
@@ -55,10 +55,8 @@ start_cluster() {
 }
 
 # Leaves node 3 with the only copy of `orders`, while the metadata group keeps its majority. The
-# cluster has nodes 1, 3 and 4 at this point.
+# cluster has nodes 1, 2 and 3 at this point.
 lose_majority() {
-    start_node 5
-    until broker-cli cluster health --readyz 127.0.0.15:7422; do sleep 0.2; done
     broker-cli cluster move orders -p 0 --to 3,1
     broker-cli cluster health --wait --timeout 2m
     kill -9 "${node_pids[1]}"

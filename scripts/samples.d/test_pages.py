@@ -20,6 +20,9 @@ class Parsing(unittest.TestCase):
         self.assertEqual((parsed.location, parsed.code), ("page.md:4", "echo a b\n"))
         self.assertEqual(parsed.values("prints"), ["a b"])
 
+    def test_output_and_diagrams_are_not_samples(self):
+        self.assertEqual(parse("page.md", "```text\nok\n```\n```mermaid\nflowchart\n```\n"), [])
+
     def test_malformed_pages_are_rejected(self):
         for text in [
             "<!-- sample: skip -->\n```sh\n```\n",

@@ -715,7 +715,7 @@ mod tests {
             .filter_map(|line| line.strip_prefix("# TYPE "))
             .filter_map(|line| line.split(' ').next())
             .collect();
-        let docs = include_str!("../../../docs/metrics.md");
+        let docs = include_str!("../../../docs/reference/metrics.md");
         // A counter's series name ends in `_total`, but the name in its TYPE line does not.
         let in_docs: BTreeSet<&str> = docs
             .lines()

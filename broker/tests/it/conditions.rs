@@ -227,7 +227,7 @@ async fn kafka_consumers_see_keyed_batches_and_no_claims() {
     assert_eq!(offsets, [[0, 1], [2, 3]]);
 }
 
-/// The samples of docs/conditional-publishing.md, and the faults of the testing crate.
+/// The samples of docs/guides/conditional-publishing.md, and the faults of the testing crate.
 #[tokio::test(flavor = "multi_thread")]
 async fn samples_of_the_manual_work() -> Result<(), SendError> {
     let (broker, accounts, _) = setup(1).await;

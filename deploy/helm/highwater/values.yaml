@@ -15,7 +15,7 @@ image:
   pullSecrets: []
 
 storage:
-  # Kubernetes rejects an upgrade that changes this; see "Grow the volumes" in docs/kubernetes.md.
+  # Kubernetes rejects an upgrade that changes this; see "Grow the volumes" in docs/guides/kubernetes.md.
   size: 100Gi
   # Empty: the default storage class. Choose one with fast fsync, since every write waits for it.
   className: ""

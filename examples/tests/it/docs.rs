@@ -186,8 +186,8 @@ fn pages_referenced_from_code_exist() {
 
 #[test]
 fn tests_listed_in_the_fault_tables_exist() {
-    let pages = files(&["internals.md"]);
-    let [page] = &pages[..] else { panic!("docs/internals.md has the table of faults") };
+    let pages = files(&["fault-tests.md"]);
+    let [page] = &pages[..] else { panic!("one page has the tables of faults") };
     assert_no_problems(missing_tests(page, &files(&[".rs"])));
 }
 

@@ -97,11 +97,12 @@ fn page(path: &str) -> String {
     pages.pop().expect("the page exists").text
 }
 
-/// Returns the series listed in `docs/metrics.md`. A broker test compares that list with the
+/// Returns the series listed in `docs/reference/metrics.md`. A broker test compares that list with the
 /// metrics served.
 fn documented() -> BTreeSet<String> {
     let mut known: BTreeSet<String> = BUILT_IN_SERIES.map(ToOwned::to_owned).into();
-    for row in page("docs/metrics.md").lines().filter_map(|line| line.strip_prefix("| `")) {
+    for row in page("docs/reference/metrics.md").lines().filter_map(|line| line.strip_prefix("| `"))
+    {
         let name = row.split(['`', '{']).next().unwrap_or_default();
         match row.contains("| histogram |") {
             true => known.extend(["_bucket", "_sum", "_count"].map(|end| format!("{name}{end}"))),
@@ -129,25 +130,27 @@ fn rules_and_dashboards_query_existing_series() {
         let named = series(&expression);
         assert!(!named.is_empty(), "{path}: no series in {expression}");
         let missing = named.difference(&known);
-        problems.extend(missing.map(|name| format!("{path}: {name} is not in docs/metrics.md")));
+        problems.extend(
+            missing.map(|name| format!("{path}: {name} is not in docs/reference/metrics.md")),
+        );
     }
     assert_no_problems(problems);
 }
 
 #[test]
 fn each_alert_has_a_runbook_entry() {
-    let (rules, page) = (rules(), page("docs/operations.md"));
+    let (rules, page) = (rules(), page("docs/guides/runbook.md"));
     let mut problems = Vec::new();
     for alert in values(&rules, "alert") {
         if !page.contains(&format!("\n**{alert}.**")) {
-            problems.push(format!("docs/operations.md has no entry for {alert}"));
+            problems.push(format!("docs/guides/runbook.md has no entry for {alert}"));
         }
     }
     for action in values(&rules, "action") {
-        let heading = action.split_once("docs/operations.md, '").map(|(_, rest)| rest);
+        let heading = action.split_once("docs/guides/runbook.md, '").map(|(_, rest)| rest);
         let heading = heading.and_then(|rest| rest.split('\'').next());
         if heading.is_some_and(|heading| !page.contains(&format!("\n## {heading}\n"))) {
-            problems.push(format!("docs/operations.md has no such heading: {action}"));
+            problems.push(format!("docs/guides/runbook.md has no such heading: {action}"));
         }
     }
     assert_no_problems(problems);

@@ -406,7 +406,7 @@ fn printed_values_can_be_read_back() {
 
 #[test]
 fn the_documentation_lists_every_key_with_its_default() {
-    let docs = include_str!("../../../../docs/configuration.md");
+    let docs = include_str!("../../../../docs/reference/configuration.md");
     let defaults = Config::default();
     let documented: Vec<&str> = docs
         .lines()

@@ -1,4 +1,4 @@
-//! Permissions and audit records of the schema registry on three nodes, as `docs/security.md`
+//! Permissions and audit records of the schema registry on three nodes, as `docs/reference/permissions.md`
 //! states them.
 
 use highwater_client::schema::{

@@ -1,4 +1,4 @@
-//! Permissions, audit records and quotas of queues, as `docs/security.md` states them.
+//! Permissions, audit records and quotas of queues, as `docs/reference/permissions.md` states them.
 
 use highwater_client::{Auth, FetchOptions, NewTopic, Quota, Start};
 use highwater_proto::v1::cluster_service_client::ClusterServiceClient;

@@ -1,4 +1,4 @@
-//! Runs the samples of docs/rust.md, in the page's order.
+//! Runs the Rust samples of docs/guides.
 //!
 //! `scripts/samples` checks that this file contains the lines of each sample. Setup and assertions
 //! may stand between them, and rustfmt is off where it would change them.

@@ -1,4 +1,4 @@
-//! The example of docs/schedules.md, and the helpers for scheduled events.
+//! The example of docs/guides/schedules.md, and the helpers for scheduled events.
 
 use std::time::Duration;
 

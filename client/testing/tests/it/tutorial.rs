@@ -1,4 +1,4 @@
-//! Runs the tutorial's program, and checks that docs/start.md contains each piece verbatim.
+//! Runs the tutorial's program, and checks that docs/tutorial/rust-services.md contains each piece verbatim.
 //! `scripts/tutorial` runs the page's shell commands.
 #![expect(dead_code, reason = "the tests do not call the tutorial's `main`")]
 
@@ -145,7 +145,8 @@ async fn an_order_that_is_taken_by_one_process_is_paid_by_another() {
 
 #[test]
 fn the_tutorial_shows_this_code() {
-    let (this, tutorial) = (include_str!("tutorial.rs"), include_str!("../../../../docs/start.md"));
+    let (this, tutorial) =
+        (include_str!("tutorial.rs"), include_str!("../../../../docs/tutorial/rust-services.md"));
     let pieces = this.split("\n// piece: ").skip(1).map(|piece| {
         let code = piece.split_once('\n').and_then(|(_, rest)| rest.split("// end\n").next());
         code.expect("a piece ends")

@@ -146,11 +146,12 @@ def main() -> int:
     parser.add_argument("--work", type=Path, required=True)
     parser.add_argument("pages", nargs="*")
     arguments = parser.parse_args()
-    failed = False
+    failed = ran = False
     for page in arguments.pages or manual():
         try:
             samples, report = runnable(page)
             if samples:
+                ran = True
                 # Readers start with the README, so every page runs after its shell commands.
                 start = [] if page == README else runnable(README)[0]
                 run_session(start + samples, arguments.work / page.replace("/", "-"))
@@ -159,7 +160,9 @@ def main() -> int:
         except SampleError as error:
             failed = True
             print(f"FAILED    {error}", flush=True)
-    return int(failed)
+    if not ran:
+        print("FAILED    no sample ran")
+    return int(failed or not ran)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 # A cluster of three nodes: `docker compose up` builds the image from this checkout and starts them.
 # After `git pull`, the same command rebuilds it. Compose 1.29 needs `docker-compose up --build` for that.
+# The build is quick rather than fully optimised: set HIGHWATER_BUILD_PROFILE=release for benchmarks.
 #
 #                          from this machine                                 from another container
 #   console and HTTP API   http://localhost:7424, :7434, :7444               http://node1:7424, node2, node3
@@ -16,7 +17,10 @@
 
 x-build: &build
   context: .
+  target: broker
   args:
+    PROFILE: ${HIGHWATER_BUILD_PROFILE:-quick}
+    JOBS: ${HIGHWATER_BUILD_JOBS:-default}
     BUILDER_IMAGE: ${BUILDER_IMAGE:-rust:1.95.0-bookworm}
     RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
 
@@ -48,6 +52,7 @@ x-environment: &environment
   HIGHWATER__WEB__HOSTS: node1,node2,node3
   # The console needs no login here, so only this machine and the other containers may reach it.
   HIGHWATER__WEB__ALLOW_CHANGES: "true"
+  HIGHWATER__LOG__FORMAT: pretty
   # For broker-cli inside a node, where the other nodes' published ports cannot be reached.
   HIGHWATER_SERVERS: node1:7423,node2:7423,node3:7423
 
@@ -135,7 +140,7 @@ services:
     <<: *shop
     build:
       <<: *build
-      dockerfile: examples/shop/Dockerfile
+      target: shop
     pull_policy: ${HIGHWATER_SHOP_PULL_POLICY:-build}
     command: ["shop-orders"]
     ports: ["127.0.0.1:8080:8080"]

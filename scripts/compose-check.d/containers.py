@@ -16,8 +16,8 @@ Service = dict[str, Any]
 
 
 def image_environment(root: Path) -> dict[str, str]:
-    last_stage = (root / "Dockerfile").read_text().rpartition("\nFROM ")[2]
-    lines = [line.removeprefix("ENV ") for line in last_stage.splitlines() if line.startswith("ENV ")]
+    stage = (root / "Dockerfile").read_text().split(" AS broker\n")[1].partition("\nFROM ")[0]
+    lines = [line.removeprefix("ENV ") for line in stage.splitlines() if line.startswith("ENV ")]
     return {name: value for name, _, value in (line.partition("=") for line in lines)}
 
 

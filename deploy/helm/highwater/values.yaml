@@ -7,7 +7,7 @@ founders: 3
 replicas: 3
 
 image:
-  # Built from the repository's Dockerfile.
+  # Built with `docker build` from the repository's Dockerfile. Compose's image is less optimised.
   repository: highwater
   # Empty: the chart's appVersion.
   tag: ""

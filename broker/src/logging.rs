@@ -8,16 +8,25 @@ use std::io::{self, IsTerminal, Write};
 
 use highwater_broker::config::{Config, LogFormat};
 use highwater_proto::escape;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
+/// The crates behind `highwater_broker`. Log targets start with their names.
+const CRATES: [&str; 3] =
+    ["highwater_broker_core", "highwater_broker_features", "highwater_broker_server"];
+/// Modules whose submodules may have other paths than in released versions.
+const REGROUPED_MODULES: [&str; 3] = ["cluster", "replica", "service"];
+
 /// Sets up logging. `RUST_LOG` takes precedence over `log.level`.
 pub(crate) fn start(config: &Config) {
-    let level = || EnvFilter::new(&config.log.level);
+    let level = || EnvFilter::new(expand_directives(&config.log.level));
     let filter = match std::env::var(EnvFilter::DEFAULT_ENV) {
-        Ok(directives) => EnvFilter::try_new(directives).unwrap_or_else(|_| level()),
+        Ok(directives) => {
+            EnvFilter::try_new(expand_directives(&directives)).unwrap_or_else(|_| level())
+        }
         Err(_) => level(),
     };
     let is_terminal = io::stderr().is_terminal();
@@ -34,6 +43,30 @@ pub(crate) fn start(config: &Config) {
             builder.with_writer(io::stderr).fmt_fields(EscapedFields).init();
         }
     }
+}
+
+/// Applies each directive for `highwater_broker::MODULE` to that module in all of [`CRATES`].
+fn expand_directives(directives: &str) -> String {
+    let relative =
+        directives.split(',').filter_map(|it| it.trim().strip_prefix("highwater_broker::"));
+    // The last directive for a target wins, so the user's own come last.
+    let mut expanded: Vec<String> = relative
+        .clone()
+        .filter_map(widen_directive)
+        .chain(relative.map(str::to_owned))
+        .flat_map(|directive| CRATES.map(|name| format!("{name}::{directive}")))
+        .collect();
+    expanded.push(directives.to_owned());
+    expanded.join(",")
+}
+
+/// Extends a request for detail from part of a regrouped module to the whole module. A quieter
+/// level is not extended, because that would hide unrelated warnings.
+fn widen_directive(directive: &str) -> Option<String> {
+    let (path, level) = directive.split_once('=').unwrap_or((directive, "trace"));
+    let (module, _) = path.split_once("::")?;
+    let is_verbose = level.parse::<LevelFilter>().ok()? >= LevelFilter::INFO;
+    (is_verbose && REGROUPED_MODULES.contains(&module)).then(|| format!("{module}={level}"))
 }
 
 /// Formats the message and the fields of a text line.

@@ -157,6 +157,9 @@ async fn serve(config: Config) -> ExitCode {
         }
         let ready = ready_line(&broker, &config);
         tracing::info!("{ready}");
+        if let Some(url) = console_url(&broker, &config) {
+            tracing::info!("open the console at {url}");
+        }
         service_manager::status(&ready);
         std::future::pending::<()>().await;
     };
@@ -200,14 +203,17 @@ fn ready_line(broker: &Broker, config: &Config) -> String {
     if let Some(bound) = broker.schema_registry_addr() {
         parts.push(format!("schema registry on {bound}"));
     }
-    parts.push(format!("http on {}", broker.http_addr()));
-    if let Some(bound) = broker.web_addr() {
-        // A URL to open, which a wildcard address would not be.
-        let scheme = if config.tls.cert_file.is_some() { "https" } else { "http" };
-        let address = config.web.advertise.clone().unwrap_or_else(|| bound.to_string());
-        parts.push(format!("console on {scheme}://{address}"));
-    }
+    parts.push(format!("health and metrics on {}", broker.http_addr()));
+    parts.extend(console_url(broker, config).map(|url| format!("console on {url}")));
     parts.join(", ")
+}
+
+/// Returns the URL of the console and the HTTP API, if this node serves them.
+fn console_url(broker: &Broker, config: &Config) -> Option<String> {
+    let bound = broker.web_addr()?;
+    let scheme = if config.tls.cert_file.is_some() { "https" } else { "http" };
+    let address = config.web.advertise.clone().unwrap_or_else(|| bound.to_string());
+    Some(format!("{scheme}://{address}"))
 }
 
 /// Reports to the service manager what the node is waiting for, until dropped.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use highwater_proto::partitioner::partition_for_key;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
+use tracing::Instrument;
 
 use super::driver::Driver;
 use super::{ResponseSender, Retries, Startup, StateMachine, WeakQueue, call};
@@ -204,7 +205,8 @@ impl<M: StateMachine> Coordinators<M> {
         let (node, clock) = (self.node.clone(), Arc::clone(&self.clock));
         let driver = Driver::new(machine, node, clock, handle, leader_epoch);
         self.tasks.spawn(async move {
-            if let Err(error) = driver.run(commands).await {
+            let span = tracing::info_span!("coordinator", topic, partition);
+            if let Err(error) = driver.run(commands).instrument(span).await {
                 tracing::info!(%error, topic, partition, "a coordinator stopped");
             }
         });

@@ -509,6 +509,11 @@ fn compose_files_are_valid_configurations() {
         config.validate().unwrap();
         let secured = (config.auth.is_initially_on, config.internal_tls.ca_file.is_some());
         assert_eq!(secured, (is_secured, is_secured), "{file}");
+        let [warning] = &config.listener_warnings(is_secured)[..] else { panic!("{file}") };
+        assert!(warning.contains("listen.http"), "{warning}");
+        for key in ["listen.client", "listen.internal", "kafka.listen", "web.listen"] {
+            assert_eq!(warning.contains(key), !is_secured, "{key}: {warning}");
+        }
     }
     assert!(variables.len() > 10, "{variables:?}");
 }

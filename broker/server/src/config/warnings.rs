@@ -1,5 +1,7 @@
 //! Warnings about listeners that other machines can reach without TLS or authentication.
 
+use std::collections::BTreeMap;
+
 use super::keys::{self, ListenerProtocol};
 use super::{Config, DEFAULT_LISTENER, KAFKA_PREFIX, TlsStage, is_loopback, split_address};
 
@@ -7,22 +9,42 @@ impl Config {
     /// Settings that are valid but unsafe, one line each. Assumes that authorization is as
     /// `auth.initial` sets it; a running node logs them for its cluster's actual state.
     pub fn warnings(&self) -> Vec<String> {
-        self.listener_warnings(self.auth.is_initially_on)
-    }
-
-    pub(crate) fn listener_warnings(&self, is_auth_on: bool) -> Vec<String> {
-        let is_exposed = |bind: &str| split_address(bind).is_ok_and(|(host, _)| !is_loopback(host));
-        let exposed = self.bindings().into_iter().filter(|(_, bind, ..)| is_exposed(bind));
-        exposed
-            .filter_map(|(key, bind, ..)| {
-                let missing = self.missing_protection(&key, is_auth_on)?;
-                Some(format!(
+        self.unprotected_listeners(self.auth.is_initially_on)
+            .map(|(key, bind, missing)| {
+                format!(
                     "{key} = {bind} is reachable from other machines {missing}: keep it in a trusted \
                      network"
-                ))
+                )
             })
             .chain(self.unused_mode_warning())
             .collect()
+    }
+
+    /// The warnings that a running node logs, with all unprotected listeners in one.
+    pub(crate) fn listener_warnings(&self, is_auth_on: bool) -> Vec<String> {
+        let mut keys: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (key, _, missing) in self.unprotected_listeners(is_auth_on) {
+            keys.entry(missing).or_default().push(key);
+        }
+        let clauses: Vec<String> =
+            keys.iter().map(|(missing, keys)| format!("{} {missing}", keys.join(", "))).collect();
+        let summary = (!clauses.is_empty()).then(|| {
+            let listeners = clauses.join(", and ");
+            format!("other machines can reach {listeners}: keep this node in a trusted network")
+        });
+        summary.into_iter().chain(self.unused_mode_warning()).collect()
+    }
+
+    /// Returns the key, the address and the missing protection of each exposed listener.
+    fn unprotected_listeners(
+        &self,
+        is_auth_on: bool,
+    ) -> impl Iterator<Item = (String, String, &'static str)> {
+        self.bindings().into_iter().filter_map(move |(key, bind, ..)| {
+            let (host, _) = split_address(&bind).ok()?;
+            let missing = self.missing_protection(&key, is_auth_on)?;
+            (!is_loopback(host)).then_some((key, bind, missing))
+        })
     }
 
     /// Not an error, because `config print` writes the default mode, and its output must load.
@@ -42,7 +64,7 @@ impl Config {
         };
         let neither = "without TLS or authentication";
         match key {
-            "listen.http" => Some("and serves health and metrics to any caller"),
+            "listen.http" => Some("without credentials (health and metrics only)"),
             "listen.internal" => (self.tls_stage() != TlsStage::REQUIRE).then_some(neither),
             _ if self.is_plain(&listener) => Some(if is_auth_on { "without TLS" } else { neither }),
             _ if is_auth_on || self.tls.client_ca_file.is_some() => None,

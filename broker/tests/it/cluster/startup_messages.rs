@@ -10,6 +10,8 @@ use crate::harness::*;
 async fn startup_log(flags: &[String]) -> String {
     let dir = tempfile::tempdir().unwrap();
     let mut process = Process::prepare(dir.path().join("data"), &free_address(), flags);
+    // An invalid filter, so that `log.level` applies even if the tests run with `RUST_LOG`.
+    process.variables.push(("RUST_LOG", "broker=invalid".into()));
     process.run();
     until("the ready line", || async { process.log_output().contains("ready: node") }).await;
     process.log_output()
@@ -33,9 +35,32 @@ async fn startup_shows_bound_and_advertised_addresses() {
             "(advertised as grpc.example:1), Kafka on {kafka} (advertised as kafka.example:2)"
         ),
         &format!("schema registry on {registry}"),
+        "health and metrics on 127.",
         "console on http://web.example:3",
     ] {
         assert!(log.contains(expected), "{expected}: {log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_directives_accept_released_module_paths() {
+    // `replica` logs the first message, and `broker` the second.
+    for (level, expected) in [
+        ("broker=info,highwater_broker=info", [true, true]),
+        ("broker=info,highwater_broker::replica=info", [true, false]),
+        ("broker=info,highwater_broker::replica::engine=debug", [true, false]),
+        ("info,highwater_broker::replica=off", [false, true]),
+        ("info,highwater_broker::replica::worker=off,highwater_broker::broker=off", [true, false]),
+    ] {
+        let flags = [
+            format!("--set=log.level={level}"),
+            "--kafka-listen=off".to_owned(),
+            "--web-listen=off".to_owned(),
+            "--schema-listen=off".to_owned(),
+        ];
+        let log = startup_log(&flags).await;
+        let logged = ["opening the logs", "advertising"].map(|message| log.contains(message));
+        assert_eq!(logged, expected, "{level}: {log}");
     }
 }
 

@@ -252,7 +252,8 @@ impl Core {
             false => EndingTransactions::default(),
         };
         let aborted = Arc::new(AbortedIndex::new(files.clone(), log.reader()));
-        let raw = RawNode::new(&raft_config, raft_log, &config.logger)?;
+        let logger = config.logger.new(slog::o!("group" => state.group_id));
+        let raw = RawNode::new(&raft_config, raft_log, &logger)?;
         let election_ticks = config.election_ticks as usize;
         let mut core = Self {
             group: state.group_id,

@@ -1,14 +1,21 @@
 # Secures the cluster in docker-compose.yml: TLS on all client and inter-node ports, and authorization
-# (docs/security.md).
+# (docs/security.md). With a prebuilt HIGHWATER_IMAGE, skip the first step.
 #
-#   scripts/dev-certs certs --for-containers --host node1 --host node2 --host node3
+#   docker compose build
+#   mkdir -p -m 755 certs
+#   docker compose run --rm --user 0 -v "$PWD/certs:/certs:z" --entrypoint dev-certs node1 /certs --for-containers --host node1 --host node2 --host node3
 #   docker compose -f docker-compose.yml -f docker-compose.secure.yml up -d
 #   docker compose exec node1 broker-cli user add ada --may 'admin cluster'
 #   (umask 077; docker compose exec -T node1 broker-cli user key add ada >ada.key)
-#   broker-cli --server https://localhost:7420 --ca-file certs/clients-ca.pem --api-key-file ada.key cluster health
 #   curl --cacert certs/clients-ca.pem --oauth2-bearer "$(cat ada.key)" https://localhost:7424/v1/topics
 #   curl --cacert certs/clients-ca.pem --oauth2-bearer "$(cat ada.key)" https://localhost:8081/subjects
 #
+# With the CLI on this machine:
+#
+#   broker-cli --server https://localhost:7420 --ca-file certs/clients-ca.pem --api-key-file ada.key cluster health
+#
+# The certificates are valid for 30 days. To renew them, run `docker compose down` and `rm -rf certs`,
+# and repeat the steps up to `up -d`.
 # ada.key is an administrator's credential: only you can read it, and .gitignore keeps it out of commits.
 # This file uses separate volumes, because `auth.initial` applies only to a new cluster.
 

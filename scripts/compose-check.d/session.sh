@@ -122,10 +122,21 @@ register_schema() {
     retry prints '"id":1' curl --json '{"schema": "\"string\""}' "$1/subjects/greetings-value/versions"
 }
 
+# Each node logs text, with the console's published address and one warning about its listeners.
+check_first_screen() {
+    local n
+    for n in 1 2 3; do
+        retry grep "open the console at http://localhost:$((7414 + 10 * n))$" "node$n.log"
+        retry grep 'trusted network$' "node$n.log"
+        [ "$(grep -c 'trusted network' "node$n.log")" -eq 1 ]
+    done
+}
+
 plain() {
     local n
     start node{1,2,3}
     broker-cli --timeout 90s cluster health --wait >/dev/null
+    check_first_screen
     prints customer-7 readme 'curl '
     prints '{"order": 2}' readme 'docker compose exec'
     check_cli_in_containers
@@ -144,7 +155,9 @@ plain() {
 
 secure() {
     local command n
-    dev-certs certs --for-containers --host node1 --host node2 --host node3 >/dev/null 2>&1
+    # The header's arguments, on an empty directory like the one that Docker mounts.
+    mkdir certs
+    sed -n 's|^#   .* --entrypoint dev-certs node1 /||p' "$ROOT/docker-compose.secure.yml" | xargs dev-certs >/dev/null
     start node{1,2,3}
     in_container node1 broker-cli --timeout 90s cluster health --wait >/dev/null
     # The steps in the file's header. A new key takes a moment to reach every node.

@@ -20,7 +20,7 @@ use rcgen::{
 /// client.
 #[derive(Debug, Parser)]
 struct Cli {
-    /// The output directory; must not exist yet.
+    /// The output directory; must be empty or not exist yet.
     folder: PathBuf,
     /// The number of nodes; their IDs start at 1.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=1_000))]
@@ -88,15 +88,20 @@ fn params(name: &str, validity: Duration) -> anyhow::Result<CertificateParams> {
 
 fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let mut options = fs::OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(mode).open(path)?;
-    file.write_all(text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
+    let file = options.write(true).create_new(true).mode(mode).open(path);
+    file.and_then(|mut file| file.write_all(text.as_bytes()))
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 fn main() -> anyhow::Result<()> {
     let Cli { folder, nodes, hosts, days, for_containers } = Cli::parse();
     let key_mode = if for_containers { 0o644 } else { 0o600 };
-    if folder.exists() {
-        bail!("{} already exists; delete it or choose another directory", folder.display());
+    // Docker creates a mounted directory before the container starts.
+    if fs::read_dir(&folder).is_ok_and(|mut entries| entries.next().is_some()) {
+        bail!(
+            "{} already exists and is not empty; delete it or choose another directory",
+            folder.display()
+        );
     }
     anyhow::ensure!(!folder.to_string_lossy().contains("://"), "expected a directory, not a URL");
     fs::create_dir_all(&folder)

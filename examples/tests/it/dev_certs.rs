@@ -25,3 +25,11 @@ fn keys_are_owner_only_and_existing_files_are_not_overwritten() {
     assert!(String::from_utf8_lossy(&again.stderr).contains("already exists"));
     assert_eq!(std::fs::read(certs_dir.join("broker.key")).unwrap(), before);
 }
+
+#[test]
+fn empty_directory_is_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_dev-certs")).arg(dir.path()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(dir.path().join("clients-ca.pem").exists());
+}

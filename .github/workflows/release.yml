@@ -1,0 +1,55 @@
+# Builds the archives and packages for a tag, and attaches them to a draft release.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    # Programs linked on the runner itself would need a newer glibc than Debian 12 and RHEL 9 have.
+    container: rust:1.95.0-bookworm
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # The checkout belongs to the runner's user, and the container runs as root.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get update && apt-get install -y --no-install-recommends rpm
+      - run: TAG="$GITHUB_REF_NAME" scripts/dist/build
+      - run: scripts/dist/check archive
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: target/dist
+          if-no-files-found: error
+
+  draft:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          path: builds
+      - name: Merge and verify the checksums
+        run: |
+          mv builds/*/highwater* .
+          cat builds/*/SHA256SUMS >SHA256SUMS
+          sha256sum --check --strict SHA256SUMS
+      - name: Create the draft
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: >
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Highwater ${GITHUB_REF_NAME#v}"
+          --notes "CHANGELOG.md lists the changes." highwater* SHA256SUMS

@@ -49,6 +49,7 @@ async fn log_directives_accept_released_module_paths() {
         ("broker=info,highwater_broker=info", [true, true]),
         ("broker=info,highwater_broker::replica=info", [true, false]),
         ("broker=info,highwater_broker::replica::engine=debug", [true, false]),
+        ("broker=info,highwater_broker::replica::worker=debug", [true, false]),
         ("info,highwater_broker::replica=off", [false, true]),
         ("info,highwater_broker::replica::worker=off,highwater_broker::broker=off", [true, false]),
     ] {

@@ -2,7 +2,6 @@
 #![expect(clippy::disallowed_methods, reason = "the only module that may call these methods")]
 
 use std::future::Future;
-use std::num::NonZeroU64;
 use std::panic::resume_unwind;
 use std::time::{Duration, Instant};
 
@@ -55,7 +54,7 @@ pub(crate) fn spawn_with_precise_timers<T: Send + 'static>(
 ) -> std::thread::JoinHandle<T> {
     std::thread::spawn(move || {
         // A failure only costs precision: latency is still measured from the scheduled time.
-        let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
+        highwater_platform::platform().use_precise_timers();
         body()
     })
 }

@@ -1,8 +1,8 @@
 //! The report of a measurement, as text or JSON: results, settings and machine.
 
 use std::fmt;
-use std::fs;
 
+use highwater_platform::measure;
 use serde::{Deserialize, Serialize};
 
 use crate::latency::Percentiles;
@@ -70,19 +70,11 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn detect() -> Self {
-        let field = |file: &str, key: &str| {
-            let text = fs::read_to_string(file).unwrap_or_default();
-            let line = text.lines().find(|line| line.starts_with(key)).unwrap_or_default();
-            line.split_once(':').map_or("unknown", |(_, value)| value).trim().to_owned()
-        };
-        let memory = field("/proc/meminfo", "MemTotal");
-        let kib = memory.split(' ').next().and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0);
-        let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         Self {
-            cpu: field("/proc/cpuinfo", "model name"),
+            cpu: measure::cpu_model().unwrap_or_else(|| "unknown".to_owned()),
             cores: std::thread::available_parallelism().map_or(0, usize::from),
-            memory_bytes: kib * 1024,
-            kernel: kernel.trim().to_owned(),
+            memory_bytes: measure::machine_memory_bytes().unwrap_or(0),
+            kernel: measure::kernel_release().unwrap_or_else(|| std::env::consts::OS.to_owned()),
         }
     }
 }

@@ -54,6 +54,7 @@ enum CaseGroup {
 
 /// Runs the cases and prints the table.
 pub(crate) fn run(args: &StorageArgs) -> anyhow::Result<()> {
+    ensure!(!highwater_platform::platform().is_portable(), "the storage benchmark needs Linux");
     let lacks_size = args.only.contains(&CaseGroup::Large) && args.large_gib.is_none();
     ensure!(!lacks_size, "--only large needs --large-gib");
     let dir = args.dir.join(format!("bench-storage-{}", std::process::id()));

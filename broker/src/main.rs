@@ -147,8 +147,7 @@ async fn serve(config: Config) -> ExitCode {
     // Startup allocations are small and dense, but later ones are mostly batches. With huge pages,
     // the kernel would zero 2 MiB, mostly unused, on the first touch of each
     // (docs/adr/0015-bodies-without-copies.md).
-    #[cfg(target_os = "linux")]
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    highwater_platform::platform().disable_huge_pages();
     service_manager::started();
     let announce_ready = async {
         tokio::select! {

@@ -64,7 +64,9 @@ fn with_path(path: &Path) -> impl Fn(io::Error) -> Failure + '_ {
 }
 
 fn sync_directory(path: &Path) -> Result<(), Failure> {
-    File::open(path).and_then(|directory| directory.sync_all()).map_err(with_path(path))
+    File::open(path)
+        .and_then(|directory| highwater_platform::sync_all(&directory))
+        .map_err(with_path(path))
 }
 
 /// Lists a directory. A missing directory is treated as empty.

@@ -13,19 +13,9 @@ pub(crate) async fn interrupted() -> std::io::Result<()> {
     tokio::select! {
         interrupt = tokio::signal::ctrl_c() => interrupt,
         _ = terminate.recv() => Ok(()),
-        hangup = hangup, if is_hangup_fatal() => hangup,
+        // A handler would undo `nohup`.
+        hangup = hangup, if !highwater_platform::process::is_hangup_ignored() => hangup,
     }
-}
-
-/// Whether SIGHUP would end the process. `nohup` has it ignored, which a handler would undo. False
-/// on systems other than Linux, where that cannot be read without unsafe code.
-#[cfg(unix)]
-fn is_hangup_fatal() -> bool {
-    const SIGHUP_BIT: u128 = 1;
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    ignored.is_some_and(|mask| mask & SIGHUP_BIT == 0)
 }
 
 /// Completes on Ctrl-C.

@@ -6,7 +6,6 @@
 mod journaled;
 mod real;
 mod sim;
-mod syncfs;
 mod unsynced;
 
 use std::any::Any;

@@ -16,7 +16,6 @@ mod log;
 mod mapping;
 mod reserve;
 mod small_file;
-mod writeback;
 
 #[expect(deprecated, reason = "the first release's names stay exported")]
 pub use disk::Lease;

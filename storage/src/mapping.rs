@@ -9,9 +9,12 @@ use std::ptr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_platform::{HAS_COHERENT_MAPPINGS, platform};
 use memmap2::{MmapOptions, MmapRaw};
 
 use crate::disk::InUse;
+
+const _: () = assert!(HAS_COHERENT_MAPPINGS, "the broker needs Linux or macOS");
 
 /// A shared, read-only mapping of a file from its first byte. It may extend past the file's current
 /// end.
@@ -72,15 +75,17 @@ impl AsRef<[u8]> for Slice {
 
 /// Exit code after an unreadable page, the same as for other machine faults.
 const EXIT_FAULT: i32 = 1;
-/// Longest line of `/proc/self/maps` that is understood.
-const MAPS_LINE_BYTES_MAX: usize = 512;
+/// The size of the buffer for finding the path of an unreadable file.
+const PATH_BUFFER_BYTES: usize = 512;
 
-/// Installs a SIGBUS handler that prints the name of the unreadable file to standard error and
-/// exits with code 1.
+/// Installs a SIGBUS handler that reports the fault on standard error, on Linux with the name of
+/// the unreadable file, and exits with code 1.
 ///
 /// Without it the kernel kills the process with no explanation. The handler is process-wide, so
 /// only binaries should call this.
 pub fn exit_on_read_fault() -> io::Result<()> {
+    // The first call is not async-signal-safe, so it must not be left to the handler.
+    platform();
     // SAFETY: all zeroes is a valid `sigaction`: no flags, an empty mask, the default handler.
     let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
     let handler: extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_void) = on_bus_error;
@@ -104,8 +109,8 @@ extern "C" fn on_bus_error(
     // SAFETY: with `SA_SIGINFO` the kernel passes a valid pointer, and SIGBUS comes with an
     // address.
     let address = unsafe { (*info).si_addr() } as usize;
-    let mut line = MapsLine { bytes: [0; MAPS_LINE_BYTES_MAX], len: 0 };
-    let file = line.find_path(address).unwrap_or(b"a mapped file");
+    let mut buffer = [0; PATH_BUFFER_BYTES];
+    let file = platform().mapped_path(address, &mut buffer).unwrap_or(b"a mapped file");
     let parts: [&[u8]; 4] = [
         b"broker: cannot read a page of ",
         file,
@@ -120,75 +125,9 @@ extern "C" fn on_bus_error(
     unsafe { libc::_exit(EXIT_FAULT) }
 }
 
-/// A buffer for one line of `/proc/self/maps`. Longer lines are truncated.
-struct MapsLine {
-    bytes: [u8; MAPS_LINE_BYTES_MAX],
-    len: usize,
-}
-
-impl MapsLine {
-    /// Returns the name of the file that is mapped at `address`.
-    fn find_path(&mut self, address: usize) -> Option<&[u8]> {
-        use rustix::fs::{Mode, OFlags};
-        let maps = rustix::fs::open(c"/proc/self/maps", OFlags::RDONLY, Mode::empty()).ok()?;
-        let mut chunk = [0; 512];
-        loop {
-            let count = rustix::io::read(&maps, &mut chunk).ok().filter(|count| *count > 0)?;
-            for byte in chunk.iter().take(count) {
-                if *byte != b'\n' {
-                    if let Some(slot) = self.bytes.get_mut(self.len) {
-                        *slot = *byte;
-                        self.len += 1;
-                    }
-                    continue;
-                }
-                let len = std::mem::take(&mut self.len);
-                if self
-                    .bytes
-                    .get(..len)
-                    .is_some_and(|line| path_if_in_range(line, address).is_some())
-                {
-                    return path_if_in_range(self.bytes.get(..len)?, address);
-                }
-            }
-        }
-    }
-}
-
-/// Returns the path from a line of `/proc/self/maps` (`7f00-7f10 r--s 00000000 08:01 42 /path`) if
-/// its range contains `address`.
-fn path_if_in_range(line: &[u8], address: usize) -> Option<&[u8]> {
-    let mut words = line.splitn(6, |byte| *byte == b' ');
-    let mut ends = words.next()?.split(|byte| *byte == b'-').map(parse_hex);
-    let (begin, end) = (ends.next()??, ends.next()??);
-    let name = words.nth(4)?.trim_ascii();
-    ((begin..end).contains(&address) && !name.is_empty()).then_some(name)
-}
-
-fn parse_hex(digits: &[u8]) -> Option<usize> {
-    digits.iter().try_fold(0_usize, |number, digit| {
-        let digit = char::from(*digit).to_digit(16)? as usize;
-        number.checked_mul(16)?.checked_add(digit)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn maps_line_matches_only_its_address_range() {
-        let line = b"7f001000-7f003000 r--s 00000000 08:01 42           /data/a segment.log";
-        assert_eq!(path_if_in_range(line, 0x7f00_1000), Some(&b"/data/a segment.log"[..]));
-        assert_eq!(path_if_in_range(line, 0x7f00_2fff), Some(&b"/data/a segment.log"[..]));
-        assert_eq!(path_if_in_range(line, 0x7f00_3000), None);
-        assert_eq!(
-            path_if_in_range(b"7f001000-7f003000 rw-p 00000000 00:00 0 ", 0x7f00_1000),
-            None
-        );
-        assert_eq!(path_if_in_range(b"nonsense", 1), None);
-        assert_eq!(path_if_in_range(b"1-ffffffffffffffffff r--s 0 0 0 /x", 1), None);
-    }
 
     #[test]
     fn mapped_address_resolves_to_its_file_path() {
@@ -197,8 +136,11 @@ mod tests {
         std::fs::write(&path, [7; 8192]).unwrap();
         let mapping = Mapping::new(&File::open(&path).unwrap(), 8192).unwrap();
         let slice = mapping.slice(5000, 100);
-        let mut line = MapsLine { bytes: [0; MAPS_LINE_BYTES_MAX], len: 0 };
-        let found = line.find_path(slice.as_ptr() as usize).unwrap();
-        assert_eq!(found, path.as_os_str().as_encoded_bytes());
+        let mut buffer = [0; PATH_BUFFER_BYTES];
+        let found = platform().mapped_path(slice.as_ptr() as usize, &mut buffer);
+        assert_eq!(
+            found,
+            (!platform().is_portable()).then_some(path.as_os_str().as_encoded_bytes())
+        );
     }
 }

@@ -1,33 +1,34 @@
 //! Support for Unix socket paths that are too long for a socket address.
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 /// The longest path that fits into a socket address.
-pub const PATH_BYTES_MAX: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
+pub const PATH_BYTES_MAX: usize = highwater_platform::SOCKET_PATH_BYTES_MAX;
 
 /// A path to bind or connect to. It is valid while this value lives.
 #[derive(Debug)]
 pub struct SocketPath {
     path: PathBuf,
-    _directory: Option<File>,
+    #[cfg(unix)]
+    _alias: Option<highwater_platform::SocketAlias>,
 }
 
 impl SocketPath {
-    /// On Linux, shortens a path that is too long by opening its directory and going through
-    /// `/proc/self/fd`. Any other path stays as it is.
+    /// Replaces a path that is too long with a short alias. Any other path stays as it is.
     pub fn new(path: &Path) -> io::Result<Self> {
-        #[cfg(target_os = "linux")]
+        #[cfg(unix)]
         if path.as_os_str().len() > PATH_BYTES_MAX
             && let (Some(directory), Some(name)) = (path.parent(), path.file_name())
         {
-            let directory = File::open(directory)?;
-            let descriptor = std::os::fd::AsRawFd::as_raw_fd(&directory);
-            let path = Path::new(&format!("/proc/self/fd/{descriptor}")).join(name);
-            return Ok(Self { path, _directory: Some(directory) });
+            let alias = highwater_platform::platform().socket_alias(directory, name)?;
+            return Ok(Self { path: alias.path().to_owned(), _alias: Some(alias) });
         }
-        Ok(Self { path: path.to_owned(), _directory: None })
+        Ok(Self {
+            path: path.to_owned(),
+            #[cfg(unix)]
+            _alias: None,
+        })
     }
 
     /// The path, shortened if necessary.

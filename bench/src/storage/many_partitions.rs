@@ -12,10 +12,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::Context;
+use highwater_platform::measure::{self, bare_syncfs, evict_pages};
+use highwater_platform::platform;
 use highwater_storage::{
     Disk, JournaledDisk, Log, LogOptions, RealDisk, SyncPoint, SyncedTree, UnsyncedDisk, sync_group,
 };
-use rustix::fs::FallocateFlags;
 
 use super::compare::{Case, Repeat, Report, Side, Target};
 use super::sides::{KIB, START, append_summed, frame_bytes, open_new, payload};
@@ -41,7 +42,7 @@ impl Files {
         fs::create_dir(&dir)?;
         let files = (0..count).map(|number| {
             let file = open_new(&dir.join(number.to_string()))?;
-            rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, RESERVED_BYTES)?;
+            platform().allocate(&file, 0, RESERVED_BYTES)?;
             Ok(file)
         });
         let files = files.collect::<anyhow::Result<_>>()?;
@@ -84,7 +85,7 @@ pub(super) fn group_sync(report: &mut Report, dir: &Path, partitions: u32) -> an
         Journal::new(&dir.join("journal-ahead"), journal_bytes)?,
     );
     let root = File::open(dir)?;
-    rustix::fs::syncfs(&root)?;
+    bare_syncfs(&root)?;
     let mut log = Repeat(|| {
         logs.iter_mut().try_for_each(|log| append_summed(log, &body, body_sum))?;
         let points: Vec<SyncPoint> = logs.iter().map(Log::sync_point).collect();
@@ -114,7 +115,7 @@ pub(super) fn group_sync(report: &mut Report, dir: &Path, partitions: u32) -> an
             "write each file, one syncfs",
             Box::new(Repeat(|| {
                 all.write()?;
-                Ok(rustix::fs::syncfs(&root)?)
+                Ok(bare_syncfs(&root)?)
             })),
         ),
         (
@@ -206,8 +207,7 @@ impl Checkpointer {
 
 /// Starts writeback of a range without waiting. `None` means to the end of the file.
 fn start_writeback(file: &File, from: u64, bytes: Option<NonZeroU64>) -> anyhow::Result<()> {
-    // `sync_file_range` would need unsafe code. `DontNeed` also starts writeback without waiting.
-    Ok(rustix::fs::fadvise(file, from, bytes, rustix::fs::Advice::DontNeed)?)
+    Ok(evict_pages(file, from, bytes)?)
 }
 
 /// A bare journal for all partitions. Writeback of each chunk overlaps with writing the next.
@@ -317,12 +317,7 @@ pub(super) fn empty(report: &mut Report, dir: &Path, partitions: u32) -> anyhow:
 
 /// Returns this process's private memory, including file pages.
 fn private_bytes() -> anyhow::Result<u64> {
-    let rollup = fs::read_to_string("/proc/self/smaps_rollup")?;
-    let kib = rollup
-        .lines()
-        .filter(|line| line.starts_with("Private_"))
-        .filter_map(|line| line.split_whitespace().nth(1)?.parse::<u64>().ok());
-    Ok(kib.sum::<u64>() << 10)
+    measure::private_bytes().context("cannot read this process's private memory")
 }
 
 /// Returns the disk space allocated below a directory.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
+use highwater_platform::measure::evict_pages;
 use highwater_storage::{Disk, Log, LogOptions, LogReader, RealDisk, SegmentInfo};
 
 use super::compare::{Case, Repeat, Report, Side, Target};
@@ -225,7 +226,7 @@ fn cold(report: &mut Report, bare: &Path, log: &Path, sealed: SegmentInfo) -> an
         fn clean_up(&mut self) -> anyhow::Result<()> {
             let file = File::open(&self.0)?;
             file.sync_all()?;
-            Ok(rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?)
+            Ok(evict_pages(&file, 0, None)?)
         }
     }
     struct ColdLog {

@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use highwater_platform::measure::evict_pages;
 use highwater_storage::{Disk, EntryMeta, Log, LogOptions, LogStart, RealDisk, RecycledFiles};
 
 use super::compare::Side;
@@ -51,7 +52,7 @@ impl BareAppend {
         after: AfterWrite,
     ) -> anyhow::Result<Self> {
         let file = open_new(path)?;
-        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, FILE_BYTES as u64)?;
+        highwater_platform::platform().allocate(&file, 0, FILE_BYTES as u64)?;
         if recycled {
             file.write_all_at(&payload(FILE_BYTES), 0)?;
         }
@@ -156,7 +157,7 @@ pub(super) fn evict_page_cache(dir: &Path) -> anyhow::Result<()> {
     for entry in fs::read_dir(dir)? {
         let file = File::open(entry?.path())?;
         file.sync_all()?;
-        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+        evict_pages(&file, 0, None)?;
     }
     Ok(())
 }

@@ -8,14 +8,12 @@ use std::future::Future;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::future::BoxFuture;
+use highwater_platform::process::time_since_boot;
 use highwater_transport::tasks::RepollOnce;
-use nix::time::ClockId;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
-
-use crate::cgroup;
 
 /// The version and commit of this build.
 pub const BUILD: &str = env!("HIGHWATER_BUILD");
@@ -44,15 +42,6 @@ impl SystemClock {
     pub fn new() -> Self {
         Self { start: time_since_boot() }
     }
-}
-
-/// Unlike `Instant`, this includes suspensions of the machine, during which leases must expire.
-fn time_since_boot() -> Duration {
-    #[cfg(target_os = "linux")]
-    let clock = ClockId::CLOCK_BOOTTIME;
-    #[cfg(not(target_os = "linux"))]
-    let clock = ClockId::CLOCK_MONOTONIC;
-    clock.now().expect("every supported kernel has this clock").into()
 }
 
 impl Default for SystemClock {
@@ -178,16 +167,7 @@ pub fn spawn_thread(
 
 /// Returns the smaller of the cgroup memory limit and the machine's memory, if either is known.
 pub fn memory_bytes() -> Option<u64> {
-    let cgroup_limit = cgroup::memory_limit(|path| std::fs::read_to_string(path).ok());
-    let machine = std::fs::read_to_string("/proc/meminfo").ok();
-    let machine = machine.as_deref().and_then(parse_total_memory);
-    cgroup_limit.into_iter().chain(machine).min()
-}
-
-/// Parses the `MemTotal` line of `/proc/meminfo`, and returns the size in bytes.
-fn parse_total_memory(text: &str) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
+    highwater_platform::platform().memory_bytes()
 }
 
 /// Returns a random seed from the operating system.
@@ -201,14 +181,6 @@ mod tests {
     use hyper::rt::Executor;
 
     use super::*;
-
-    #[test]
-    fn total_memory_is_parsed_from_meminfo() {
-        let text = "MemTotal:       16301532 kB\nMemFree:         1024 kB\n";
-        assert_eq!(parse_total_memory(text), Some(16_301_532 << 10));
-        assert_eq!(parse_total_memory("MemFree: 7 kB\n"), None);
-        assert!(memory_bytes().is_none_or(|bytes| bytes > 1 << 20));
-    }
 
     #[tokio::test]
     async fn http2_tasks_do_not_block_shutdown() {

@@ -10,7 +10,6 @@
 
 pub mod access;
 pub mod budget;
-mod cgroup;
 pub mod cluster;
 pub mod env;
 pub mod error;

@@ -707,6 +707,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     fn docs_and_registry_name_the_same_series() {
         let (metrics, figures) = populated();
         let rendered = metrics.render(&figures);

@@ -2,23 +2,18 @@
 //!
 //! Raises the file limit and warns if a limit is too low. Actual usage is not tracked.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use highwater_platform::platform;
+use highwater_platform::process::{open_files_max, raise_open_files_max};
 
 /// The descriptors that a broker needs in addition to one per partition: for connections, sealed
 /// segments that are being read, and so on.
 const EXTRA_DESCRIPTORS: u64 = 3_000;
 
-/// Raises this process's soft limit on open files to the hard limit. Every partition needs a
-/// descriptor, and the default of a shell or service manager is often 1,024. The binary calls this;
-/// a program that embeds a broker sets its own limit.
+/// Raises this process's soft limit on open files as far as the system allows. Every partition
+/// needs a descriptor, and the default is often 1,024, or 256 on macOS. The binary and
+/// `highwater-testing` call this; a program that embeds a broker sets its own limit.
 pub fn raise_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current == limit.maximum {
-        return;
-    }
-    if let Err(error) =
-        setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })
-    {
+    if let Err(error) = raise_open_files_max() {
         tracing::warn!(%error, "the limit of open files could not be raised");
     }
 }
@@ -26,8 +21,7 @@ pub fn raise_limit() {
 /// Logs a warning for each limit that is too low for this many partitions.
 pub(crate) fn check(partitions: usize) {
     let needed = partitions as u64 + EXTRA_DESCRIPTORS;
-    let files_max = getrlimit(Resource::Nofile).current;
-    if let Some(files_max) = files_max.filter(|max| *max < needed) {
+    if let Some(files_max) = open_files_max().filter(|max| *max < needed) {
         tracing::warn!(
             partitions,
             files_max,
@@ -35,10 +29,7 @@ pub(crate) fn check(partitions: usize) {
             "the open file limit is too low for this node's partitions: raise the limit (ulimit -Hn, LimitNOFILE=) or reduce the number of partitions"
         );
     }
-    let mappings_max = std::fs::read_to_string("/proc/sys/vm/max_map_count")
-        .ok()
-        .and_then(|text| text.trim().parse::<u64>().ok());
-    if let Some(mappings_max) = mappings_max.filter(|max| *max < needed) {
+    if let Some(mappings_max) = platform().mappings_max().filter(|max| *max < needed) {
         tracing::warn!(
             partitions,
             mappings_max,

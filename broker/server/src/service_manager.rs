@@ -3,10 +3,7 @@
 
 use std::ffi::OsStr;
 use std::io;
-#[cfg(target_os = "linux")]
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::UnixDatagram;
 
 /// The variable that holds systemd's socket address.
 const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
@@ -37,11 +34,7 @@ fn notify(message: &str) {
 }
 
 fn send(socket: &OsStr, message: &str) -> io::Result<()> {
-    let address = match socket.as_bytes() {
-        #[cfg(target_os = "linux")]
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
-        _ => SocketAddr::from_pathname(socket)?,
-    };
+    let address = highwater_platform::platform().socket_address(socket)?;
     let sender = UnixDatagram::unbound()?;
     sender.set_nonblocking(true)?;
     sender.send_to_addr(message.as_bytes(), &address).map(drop)
@@ -52,21 +45,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notification_reaches_path_and_abstract_sockets() {
+    fn notification_reaches_the_socket() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
-        let name = format!("highwater-test-{}", std::process::id());
-        let abstract_name = SocketAddr::from_abstract_name(&name).unwrap();
-        let listeners = [
-            (UnixDatagram::bind(&path).unwrap(), path.into_os_string()),
-            (UnixDatagram::bind_addr(&abstract_name).unwrap(), format!("@{name}").into()),
-        ];
-        for (listener, socket) in listeners {
-            send(&socket, "READY=1").unwrap();
-            let mut buffer = [0; 64];
-            let length = listener.recv(&mut buffer).unwrap();
-            assert_eq!(&buffer[..length], b"READY=1");
-        }
+        let listener = UnixDatagram::bind(&path).unwrap();
+        send(path.as_os_str(), "READY=1").unwrap();
+        let mut buffer = [0; 64];
+        let length = listener.recv(&mut buffer).unwrap();
+        assert_eq!(&buffer[..length], b"READY=1");
         assert!(send(dir.path().join("nobody").as_os_str(), "READY=1").is_err());
     }
 }

@@ -304,7 +304,7 @@ fn write_atomically(path: &Path, manifest: &impl Serialize) -> Result<(), Failur
     let write = || {
         let mut file = File::create(&temporary)?;
         file.write_all(&manifest::encode(manifest)?)?;
-        file.sync_all()
+        highwater_platform::sync_all(&file)
     };
     write().map_err(with_path(&temporary))?;
     fs::rename(&temporary, path).map_err(with_path(path))?;

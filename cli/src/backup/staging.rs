@@ -142,7 +142,9 @@ impl Writer<'_> {
         let Some(OpenFile { mut writer, path, digest }) = self.current.take() else {
             return Ok(());
         };
-        let synced = blocking(move || writer.flush().and_then(|()| writer.get_ref().sync_all()));
+        let synced = blocking(move || {
+            writer.flush().and_then(|()| highwater_platform::sync_all(writer.get_ref()))
+        });
         synced.await.map_err(with_path(&path))?;
         let destination = self.free_name()?;
         self.files.push(digest.file(destination.clone()));

@@ -60,6 +60,8 @@ impl ClusterBuilder {
     /// If the number of brokers is 0, or a broker fails to start.
     pub async fn start(self) -> Cluster {
         assert!(self.nodes > 0, "a cluster has at least one node");
+        // Parallel tests would exceed the default limit of macOS, which is 256.
+        highwater_broker::open_files::raise_limit();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("test-network")

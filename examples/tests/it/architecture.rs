@@ -21,15 +21,16 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("proto", &["transport"]),
     // A separate workspace, because it builds a protobuf compiler.
     ("proto/generate", &[]),
-    ("storage", &[]),
-    ("transport", &[]),
-    ("broker", &["broker-server", "broker-core", "proto", "schemas", "storage"]),
+    ("platform", &[]),
+    ("storage", &["platform"]),
+    ("transport", &["platform"]),
+    ("broker", &["broker-server", "broker-core", "platform", "proto", "schemas", "storage"]),
     (
         "broker/server",
-        &["broker-features", "broker-core", "proto", "schemas", "storage", "transport"],
+        &["broker-features", "broker-core", "platform", "proto", "schemas", "storage", "transport"],
     ),
     ("broker/features", &["broker-core", "proto", "schemas", "storage"]),
-    ("broker/core", &["proto", "storage", "transport"]),
+    ("broker/core", &["platform", "proto", "storage", "transport"]),
     ("broker/schemas", &[]),
     // Stand-ins for third-party crates.
     ("broker/raft/messages", &[]),
@@ -38,11 +39,11 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("client/derive", &[]),
     // For users' tests: the only crate that depends on both the broker and the client.
     ("client/testing", &["broker", "client", "storage"]),
-    ("cli", &["client", "schemas"]),
+    ("cli", &["client", "platform", "schemas"]),
     ("examples", &["client"]),
     ("examples/shop", &["client"]),
     // The micro-benchmarks measure the codec and the log themselves.
-    ("bench", &["client", "proto", "storage"]),
+    ("bench", &["client", "platform", "proto", "storage"]),
     // A separate workspace, because it needs a nightly compiler.
     ("fuzz", &["proto", "schemas", "storage"]),
 ];
@@ -175,9 +176,10 @@ fn leftovers(file: &File) -> Vec<String> {
     problems
 }
 
-/// The files that may contain unsafe code: memory mapping, and the zero-copy gRPC buffer (ADR 15).
+/// The files that may contain unsafe code: memory mapping, system calls, and the zero-copy gRPC
+/// buffer (ADR 15).
 const UNSAFE_FILES: [&str; 3] =
-    ["storage/src/mapping.rs", "storage/src/writeback.rs", "transport/src/grpc.rs"];
+    ["storage/src/mapping.rs", "platform/src/unix/sys.rs", "transport/src/grpc.rs"];
 
 fn unsafe_elsewhere(file: &File) -> Vec<String> {
     if UNSAFE_FILES.contains(&file.path.as_str()) {

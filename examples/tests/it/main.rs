@@ -9,3 +9,4 @@ mod imports;
 mod messages;
 mod monitoring;
 mod packages;
+mod platforms;

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 /// The crates that other projects may depend on.
-const PACKAGES: [&str; 11] = [
+const PACKAGES: [&str; 12] = [
+    "platform",
     "proto",
     "storage",
     "broker",

@@ -1,5 +1,4 @@
-//! The real file system: writes with `pwritev`, reads through a mapping, preallocates with
-//! `fallocate`.
+//! The real file system: writes with `pwritev`, and reads through a mapping.
 //!
 //! Files are never shortened.
 
@@ -12,14 +11,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use highwater_platform::{
+    FileSystem, free_and_total_bytes, platform, sync_all, sync_data, write_zeroes,
+};
 use parking_lot::Mutex;
-use rustix::fs::{Advice, FallocateFlags, SeekFrom};
-use rustix::io::retry_on_intr;
 
-use super::syncfs::{Syncfs, SyncfsKind};
 use super::{Disk, DiskFile, DiskSpace, InUse, check_range};
 use crate::mapping::Mapping;
-use crate::writeback;
 
 /// The maximum number of slices in one `pwritev`.
 const IO_SLICES_MAX: usize = 1024;
@@ -32,35 +30,6 @@ const SYNCFS_FILES_MIN: usize = 8;
 /// The numbers of files for which a group sync first starts the writeback of all, so that the disk
 /// writes them in parallel. For more, that costs too much CPU time beside `syncfs`.
 const PARALLEL_WRITEBACK_FILES: RangeInclusive<usize> = 2..=32;
-
-/// The guarantees of a file system type. An unknown type has none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct FileSystem {
-    name: &'static str,
-    syncfs: Option<SyncfsKind>,
-    /// Whether preallocated space can be overwritten without using more. Copy-on-write file systems
-    /// need new space for each write, and ZFS preallocates nothing.
-    reliable_preallocation: bool,
-}
-
-impl FileSystem {
-    /// Looks up a file system by its `statfs` magic number.
-    fn from_magic(magic: i64) -> Self {
-        let (name, syncfs, reliable_preallocation) = match magic {
-            0xEF53 => ("ext4", Some(SyncfsKind::Ext4), true),
-            0x5846_5342 => ("xfs", Some(SyncfsKind::Xfs), true),
-            0x0102_1994 => ("tmpfs", None, true),
-            0x9123_683E => ("btrfs", None, false),
-            0x2FC1_2FC1 => ("zfs", None, false),
-            0xF2F5_2010 => ("f2fs", None, false),
-            0x794C_7630 => ("overlayfs", None, false),
-            0x6573_5546 => ("fuse", None, false),
-            0x6969 => ("nfs", None, false),
-            _ => ("unknown", None, false),
-        };
-        Self { name, syncfs, reliable_preallocation }
-    }
-}
 
 /// The machine's file systems. Clones share their per-file-system state.
 #[derive(Clone, Debug)]
@@ -75,25 +44,23 @@ struct SyncfsAnchor {
     device: u64,
     dir: File,
     kind: FileSystem,
-    syncfs: Option<Syncfs>,
     sync_latch: SyncLatch,
 }
 
 impl SyncfsAnchor {
     fn supports_syncfs(&self) -> bool {
-        self.syncfs.as_ref().is_some_and(|syncfs| syncfs.prepare(&self.dir))
+        self.kind.syncfs.as_ref().is_some_and(|syncfs| syncfs.prepare(&self.dir))
     }
 
     /// Makes everything on the file system durable.
     fn sync(&self) -> io::Result<()> {
-        let syncfs = self.syncfs.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        let syncfs = self.kind.syncfs.as_ref().ok_or(io::ErrorKind::Unsupported)?;
         self.sync_latch.run(|| syncfs.run(&self.dir))
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
-        let stats = rustix::fs::fstatvfs(&self.dir)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
-        Ok(DiskSpace { free_bytes: bytes(stats.f_bavail), total_bytes: bytes(stats.f_blocks) })
+        let (free_bytes, total_bytes) = free_and_total_bytes(&self.dir)?;
+        Ok(DiskSpace { free_bytes, total_bytes })
     }
 }
 
@@ -134,10 +101,8 @@ impl RealDisk {
             return Ok(Arc::clone(anchor));
         }
         let dir = open_dir(dir)?;
-        let kind = FileSystem::from_magic(rustix::fs::fstatfs(&dir)?.f_type & 0xFFFF_FFFF);
-        let syncfs = kind.syncfs.and_then(|kind| Syncfs::new(kind, device, &dir));
-        let anchor =
-            Arc::new(SyncfsAnchor { device, dir, kind, syncfs, sync_latch: SyncLatch::default() });
+        let kind = platform().file_system(&dir)?;
+        let anchor = Arc::new(SyncfsAnchor { device, dir, kind, sync_latch: SyncLatch::default() });
         anchors.push(Arc::clone(&anchor));
         Ok(anchor)
     }
@@ -219,9 +184,8 @@ impl Disk for RealDisk {
     fn open(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         if mapped_len == 0 {
-            // Disable read-ahead: its pages would stay cached and be mapped on the first access to
-            // the file. This is only advice, so errors are ignored.
-            let _ = rustix::fs::fadvise(&file, 0, None, Advice::Random);
+            // Pages read ahead would stay cached, and be mapped on the first access to the file.
+            platform().disable_read_ahead(&file);
         }
         self.file(file, path, mapped_len)
     }
@@ -239,7 +203,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        open_dir(dir)?.sync_all()
+        sync_all(&open_dir(dir)?)
     }
 
     fn sync_tree(&self, root: &Path) -> io::Result<bool> {
@@ -320,12 +284,7 @@ impl DiskFile for RealFile {
         if len <= old {
             return Ok(());
         }
-        let flags = FallocateFlags::empty();
-        match retry_on_intr(|| rustix::fs::fallocate(&self.file, flags, old, len - old)) {
-            Ok(()) => {}
-            Err(rustix::io::Errno::OPNOTSUPP) => write_zeroes(&self.file, old, len)?,
-            Err(error) => return Err(error.into()),
-        }
+        platform().allocate(&self.file, old, len)?;
         self.len.fetch_max(len, Ordering::AcqRel);
         Ok(())
     }
@@ -377,15 +336,7 @@ impl DiskFile for RealFile {
 
     fn written_from(&self, offset: u64) -> io::Result<Option<u64>> {
         // Moves the descriptor's position, which nothing else uses.
-        match rustix::fs::seek(&self.file, SeekFrom::Data(offset)) {
-            Ok(written) => Ok(Some(written)),
-            Err(rustix::io::Errno::NXIO) => Ok(None),
-            // Not every file system supports `SEEK_DATA`.
-            Err(rustix::io::Errno::INVAL | rustix::io::Errno::OPNOTSUPP) => {
-                Ok((offset < self.len()).then_some(offset))
-            }
-            Err(error) => Err(error.into()),
-        }
+        platform().next_data(&self.file, offset, self.len())
     }
 
     fn lease(&self) -> Option<InUse> {
@@ -393,28 +344,16 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.sync_latch.run(|| self.file.sync_data())
+        self.sync_latch.run(|| sync_data(&self.file))
     }
 
     fn start_sync(&self, offset: u64, bytes: u64) {
-        writeback::start(&self.file, offset, bytes);
+        platform().start_writeback(&self.file, offset, bytes);
     }
 
     fn file_system(&self) -> Option<u64> {
         Some(self.anchor.device)
     }
-}
-
-/// Zero-fills `from..to`. This also reserves space on file systems without `fallocate`.
-fn write_zeroes(file: &File, from: u64, to: u64) -> io::Result<()> {
-    let zeroes = &[0_u8; 64 << 10];
-    let mut position = from;
-    while position < to {
-        let chunk_len = usize::try_from(to - position).unwrap_or(usize::MAX).min(zeroes.len());
-        file.write_all_at(&zeroes[..chunk_len], position)?;
-        position += chunk_len as u64;
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -498,21 +437,6 @@ mod tests {
         disk.remove_dir_all(&dir.path().join("b")).unwrap();
         disk.sync_dir(dir.path()).unwrap();
         assert!(disk.exists(&dir.path().join("c")) && !disk.exists(&dir.path().join("b")));
-    }
-
-    #[test]
-    fn file_system_guarantees_follow_the_type() {
-        let lookup = |magic| FileSystem::from_magic(magic);
-        assert!(lookup(0xEF53).syncfs.is_some() && lookup(0x5846_5342).syncfs.is_some());
-        // Tmpfs, btrfs, ZFS, overlayfs, FUSE, and an unknown type.
-        let others = [0x0102_1994, 0x9123_683E, 0x2FC1_2FC1, 0x794C_7630, 0x6573_5546, 1];
-        assert!(others.iter().all(|magic| lookup(*magic).syncfs.is_none()));
-        assert!(others[1..].iter().all(|magic| !lookup(*magic).reliable_preallocation));
-        assert!(
-            [0xEF53, 0x5846_5342, 0x0102_1994]
-                .iter()
-                .all(|magic| lookup(*magic).reliable_preallocation)
-        );
     }
 
     #[test]

@@ -124,6 +124,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
     async fn dead_address_does_not_block_the_other() {
         for (good, bad) in [(2, 3), (3, 2)] {
             let listener = TcpListener::bind((Ipv4Addr::new(127, 0, 0, good), 0)).await.unwrap();

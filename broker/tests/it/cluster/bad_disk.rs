@@ -40,6 +40,7 @@ async fn unreadable_page_stops_the_node_and_names_the_file() {
     let logged = cluster.nodes[leader].log_output();
     let name = damaged.file_name().unwrap().to_str().unwrap();
     let why = logged.lines().find(|line| line.contains("cannot read a page of"));
+    let name = if highwater_platform::platform().is_portable() { "a mapped file" } else { name };
     assert!(why.is_some_and(|line| line.contains(name)), "{logged}");
     publish_large(&client, TOPIC, 1).await;
     // After a restart this is ordinary corruption and gets repaired.

@@ -6,7 +6,6 @@ use std::time::Duration;
 use highwater_client::{Client, NewTopic};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngCore, SeedableRng};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -189,6 +188,7 @@ async fn publish(client: &Client, value: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn malformed_bytes_affect_only_their_connection() {
     let (node, _dir, internal, client) = one_node().await;
     publish(&client, "before").await;
@@ -230,10 +230,10 @@ async fn malformed_bytes_affect_only_their_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn ten_thousand_idle_connections_use_bounded_memory_and_block_no_client() {
-    let limit = getrlimit(Resource::Nofile);
-    let (current, maximum) = (limit.maximum, limit.maximum);
-    setrlimit(Resource::Nofile, Rlimit { current, maximum }).unwrap();
+    highwater_broker::open_files::raise_limit();
+    let maximum = highwater_platform::process::open_files_max();
     // Use fewer connections if the file descriptor limit is low.
     let connections = maximum.map_or(IDLE_CONNECTIONS, |max| (max / 2).min(IDLE_CONNECTIONS));
     let (node, _dir, _, client) = one_node().await;

@@ -24,7 +24,9 @@ pub(crate) fn broker_command() -> Command {
 fn command(binary: &Path) -> Command {
     let mut command = Command::new(binary);
     for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| name.starts_with("HIGHWATER")) {
+        if name.to_str().is_some_and(|name| name.starts_with("HIGHWATER"))
+            && name != highwater_platform::PORTABLE_VARIABLE
+        {
             command.env_remove(name);
         }
     }

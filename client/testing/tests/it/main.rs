@@ -5,6 +5,7 @@
 mod ask;
 mod derive;
 mod guide;
+mod open_files;
 mod readme;
 mod schedules;
 mod testing;

@@ -386,6 +386,8 @@ fn log_on_a_real_disk_survives_growth_truncation_and_reopening() {
     sync(&mut log);
     let entries = all(&log);
     drop(log);
+    // The Finder creates this file in directories that it displays.
+    std::fs::write(path.join(".DS_Store"), "view options").unwrap();
     let (log, _) = Log::open(Arc::clone(&disk), &path, options, 120).unwrap();
     assert_eq!(all(&log), entries);
 }

@@ -121,7 +121,10 @@ fn file_is_recycled_only_when_no_slice_refers_to_it() {
     let path = dir.path().join("log");
     let mut log = Log::create(Arc::clone(&real), &path, START, options).unwrap();
     let reader = log.reader();
+    let can_recycle = real.free_bytes_if_unreservable(&path).unwrap().is_none();
     for held in [true, false, true] {
+        // An open file keeps its inode number, which a new file could otherwise get.
+        let _open = std::fs::File::open(&log.active.segment.path).unwrap();
         let old_inode = inode(&log);
         let first = log.first_index();
         let index = log.last_index().max(first);
@@ -137,7 +140,7 @@ fn file_is_recycled_only_when_no_slice_refers_to_it() {
         log.truncate_prefix(log.last_index()).unwrap();
         fill_until_roll(&mut log);
         sync(&mut log);
-        assert_eq!(inode(&log) == old_inode, !held, "held: {held}");
+        assert_eq!(inode(&log) == old_inode, can_recycle && !held, "held: {held}");
         for entry in slices.iter().flatten() {
             assert_eq!(entry.payload, payload(entry.meta.index));
         }

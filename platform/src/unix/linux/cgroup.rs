@@ -10,7 +10,7 @@ const V2: (&str, &str) = ("/sys/fs/cgroup", "memory.max");
 ///
 /// A container without a cgroup namespace is given the host's path, but has its own cgroup mounted
 /// at the root. The root is always among the ancestors, so that limit is found too.
-pub(crate) fn memory_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+pub(super) fn memory_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let memberships = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let lowest = |(mount, file): (&str, &str), controller: &str| {
         let cgroups = cgroup_of(&memberships, controller).unwrap_or(Path::new("")).ancestors();

@@ -9,6 +9,8 @@ use std::sync::OnceLock;
 use rustix::fs::{Mode, OFlags, StatVfsMountFlags};
 use rustix::io::{Errno, retry_on_intr};
 
+use crate::FileSystemSync;
+
 /// A Linux version: major, minor and patch level.
 type KernelVersion = (u32, u32, u32);
 
@@ -52,10 +54,10 @@ impl Syncfs {
         syncfs.prepare(dir);
         Some(syncfs)
     }
+}
 
-    /// Returns whether [`Self::run`] can be used. Creating the flush file may fail, as on a full
-    /// disk, and is then retried by the next call.
-    pub(super) fn prepare(&self, dir: &File) -> bool {
+impl FileSystemSync for Syncfs {
+    fn prepare(&self, dir: &File) -> bool {
         if !self.needs_flush || self.flush_file.get().is_some() {
             return true;
         }
@@ -65,8 +67,7 @@ impl Syncfs {
         true
     }
 
-    /// Makes everything on the file system of `dir` durable.
-    pub(super) fn run(&self, dir: &File) -> io::Result<()> {
+    fn run(&self, dir: &File) -> io::Result<()> {
         assert_eq!(
             self.needs_flush,
             self.flush_file.get().is_some(),

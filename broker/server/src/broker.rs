@@ -3,6 +3,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,17 +107,17 @@ struct Sockets {
 
 /// Binds the admin socket. The data directory is locked, so an existing socket file is stale.
 fn bind_admin_socket(config: &Config) -> io::Result<UnixListener> {
+    const BACKLOG: u32 = 4_096;
     let path = config.admin_socket();
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let path = SocketPath::new(&path)?;
-    // Use the umask, because a later `chmod` would leave a window in which others could connect.
-    let before = rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o177));
-    let socket = UnixListener::bind(path.as_path());
-    rustix::process::umask(before);
-    socket
+    let socket = tokio::net::UnixSocket::new_stream()?;
+    socket.bind(SocketPath::new(&path)?.as_path())?;
+    // No client can connect before `listen`. A umask would also apply to other threads' new files.
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+    socket.listen(BACKLOG)
 }
 
 impl Broker {
@@ -284,7 +285,7 @@ impl Broker {
             Ok(socket) => {
                 serving.push(self.tasks.spawn(serve_administrators(self.servers.clone(), socket)))
             }
-            // Some file systems do not support sockets, and only Linux can bind a long path.
+            // Some file systems do not support sockets.
             Err(error) => tracing::warn!(
                 %error,
                 "the admin socket (admin.sock) is unavailable; set auth.socket to another path"

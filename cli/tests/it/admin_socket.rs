@@ -1,6 +1,6 @@
 //! Every command works through the admin socket of any one node.
 
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 
 use futures::StreamExt;
 use highwater_client::ask::Payload;
@@ -56,6 +56,7 @@ async fn commands_reach_partitions_and_groups_on_other_nodes() {
     // Moving the socket simulates a mount, where the client's path differs from the broker's.
     let dir = secured.dir.path();
     let original = secured.data_dir(2).join("admin.sock");
+    assert_eq!(original.metadata().unwrap().mode() & 0o777, 0o600);
     std::fs::rename(original, dir.join("mounted.sock")).unwrap();
     symlink(secured.data_dir(3), dir.join("link")).unwrap();
     for server in ["unix:mounted.sock", "unix:link/admin.sock"] {

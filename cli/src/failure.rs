@@ -196,7 +196,7 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
         }
         reason::OUTCOME_UNKNOWN => (
             Exit::TimedOut,
-            Some("the record may have been written: check the topic before you send it again"),
+            Some("the event or change may have been written: check before you repeat the command"),
         ),
         reason::TOPIC_EXISTS => {
             (Exit::Error, Some("choose another name, or change the topic with 'topic alter'"))

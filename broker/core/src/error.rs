@@ -60,8 +60,8 @@ pub enum BrokerError {
         /// The leader as far as this node knows.
         leader: Option<NodeId>,
     },
-    /// Leadership was lost, or the wait for durability ended, after the batch had been appended.
-    #[error("outcome unknown: {why}; the batch may have been written")]
+    /// Leadership or a response was lost, or the wait for durability ended, during a write.
+    #[error("outcome unknown: {why}; the data may have been written")]
     OutcomeUnknown {
         /// The cause.
         why: &'static str,

@@ -5,6 +5,7 @@
 //! reaches peers through the traits in [`peer`].
 
 mod events;
+pub mod forwarding;
 mod lifecycle;
 mod local_replicas;
 mod membership;

@@ -6,7 +6,6 @@
 mod driver;
 mod machine;
 mod queue;
-mod retries;
 mod set;
 #[cfg(test)]
 pub(crate) mod simulation;
@@ -14,6 +13,5 @@ mod write;
 
 pub(crate) use machine::{EncodedRecord, Now, Output, Startup, StateMachine, StoredRecord};
 pub(crate) use queue::{ResponseSender, WeakQueue, call};
-pub(crate) use retries::Retries;
 pub(crate) use set::{Coordinators, InternalTopic, Location};
 pub(crate) use write::{Layout, QueuedWrite, TransactionalWrite, WriteOutcome};

@@ -13,7 +13,8 @@ use tokio::sync::mpsc;
 use tracing::Instrument;
 
 use super::driver::Driver;
-use super::{ResponseSender, Retries, Startup, StateMachine, WeakQueue, call};
+use super::{ResponseSender, Startup, StateMachine, WeakQueue, call};
+use crate::cluster::forwarding::prerequisite_failed;
 use crate::cluster::{Node, NodeId};
 use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
@@ -136,7 +137,7 @@ impl<M: StateMachine> Coordinators<M> {
     pub(crate) async fn partition_for(&self, key: &str) -> Result<u32, BrokerError> {
         let partitions = match self.node.shared_member_view()?.topics.get(self.topic.name) {
             Some(topic) => topic.partitions.len(),
-            None => self.create_topic().await?,
+            None => self.create_topic().await.map_err(prerequisite_failed)?,
         };
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX).max(1);
         Ok(partition_for_key(key.as_bytes(), partitions))
@@ -173,11 +174,6 @@ impl<M: StateMachine> Coordinators<M> {
             Some(leader) => Ok(Location::Remote(leader.internal_address.clone())),
             None => Err(BrokerError::NotReady { why: "the partition has no leader".to_owned() }),
         }
-    }
-
-    /// Starts the retries of a request, which end at the monotonic time `deadline`.
-    pub(crate) fn retries(&self, deadline: Duration) -> Retries {
-        Retries::new(self.node.clone(), Arc::clone(&self.clock), deadline)
     }
 
     /// Returns the command queue of one partition's coordinator, starting one if none runs in the

@@ -43,9 +43,8 @@ impl<'a> LetterLog<'a> {
                 let reader = Reader::new(handle, topic.name.clone(), deps.tasks.clone());
                 (offsets, Source::Local(Box::new(reader)))
             }
-            Err(BrokerError::NotLeader { leader: Some(leader) }) => {
-                let address = view.nodes.get(&leader).map(|it| it.internal_address.clone());
-                let address = address.ok_or_else(|| unreadable("its leader is unknown"))?;
+            Err(error) => {
+                let address = deps.node.forwarding_address(error).map_err(unreadable)?;
                 let request = v1::FetchRequest {
                     topic: topic.name.clone(),
                     topic_id: topic.id.clone(),
@@ -62,7 +61,6 @@ impl<'a> LetterLog<'a> {
                 let offsets = end.log_start_offset.cast_unsigned()..end.next_offset.cast_unsigned();
                 (offsets, Source::Remote { address, request })
             }
-            Err(error) => return Err(unreadable(error)),
         };
         Ok(Some(Self { deps, topic_id: topic.id.clone(), partition, offsets, source }))
     }

@@ -56,15 +56,11 @@ impl RelaySender {
         &self,
         request: AppendRelayedRequest,
     ) -> Result<AppendRelayedResponse, BrokerError> {
-        let leader = match self.append_here(request.clone()).await {
-            Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
-                leader
-            }
-            done => return done,
+        let address = match self.append_here(request.clone()).await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
         };
-        let view = self.node.shared_view();
-        let leader = view.nodes.get(&leader).ok_or(BrokerError::NotLeader { leader: None })?;
-        let forwarded = self.calls.append_relayed(&leader.internal_address, request).await;
+        let forwarded = self.calls.append_relayed(&address, request).await;
         forwarded.map_err(|error| match error {
             PeerError::Refused { reason, message, .. } if reason == "OVERLOADED" => {
                 BrokerError::Overloaded { what: "the relay's target", limit: message }

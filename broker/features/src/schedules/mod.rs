@@ -27,10 +27,10 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-pub(crate) use self::routing::Deadline;
 pub use self::routing::ScheduleError;
 use self::shard::Shard;
 pub use self::validation::check_request;
+use crate::cluster::forwarding::Deadline;
 use crate::cluster::peer::PeerCalls;
 use crate::cluster::{Node, TopicView};
 use crate::coordinator::{Coordinators, InternalTopic, Now};

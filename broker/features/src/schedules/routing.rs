@@ -8,14 +8,10 @@ use highwater_proto::internal::{CallScheduleCoordinatorRequest, CallScheduleCoor
 use super::shard::Command;
 use super::validation::invalid;
 use super::{SCHEDULES_TOPIC, Schedules};
+use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, AttemptError, Deadline, RetryMode};
 use crate::cluster::peer::PeerError;
 use crate::coordinator::{self, Location};
 use crate::error::BrokerError;
-
-/// How long a request is retried before the client gets a retriable error.
-const RETRY_MAX: Duration = Duration::from_secs(10);
-/// How long to wait for one coordinator, which may have stalled and been replaced.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An error from this node, or from the coordinator's.
 #[derive(Debug, thiserror::Error)]
@@ -26,65 +22,34 @@ pub enum ScheduleError {
     Remote(#[from] PeerError),
 }
 
-impl ScheduleError {
-    /// Whether the coordinator went away, possibly after it had stored the request.
-    fn is_interruption(&self) -> bool {
+impl AttemptError for ScheduleError {
+    fn reason(&self) -> &str {
         match self {
-            Self::Local(error) => {
-                matches!(error, BrokerError::NotCoordinator { .. } | BrokerError::Timeout { .. })
-            }
-            Self::Remote(PeerError::Refused { reason, .. }) => reason == "NOT_COORDINATOR",
-            Self::Remote(PeerError::Unreachable { .. }) => true,
-        }
-    }
-
-    fn is_not_ready(&self) -> bool {
-        match self {
-            Self::Local(error) => matches!(error, BrokerError::NotReady { .. }),
-            Self::Remote(PeerError::Refused { reason, .. }) => reason == "NOT_READY",
-            Self::Remote(PeerError::Unreachable { .. }) => false,
+            Self::Local(error) => error.reason(),
+            Self::Remote(PeerError::Refused { reason, .. }) => reason,
+            Self::Remote(PeerError::Unreachable { .. }) => "OUTCOME_UNKNOWN",
         }
     }
 }
 
-/// The monotonic time at which a request is no longer retried.
-#[derive(Clone, Copy, Debug)]
-pub struct Deadline(Duration);
-
 impl Schedules {
     /// Returns a deadline that lets a caller with this timeout still receive the error.
     pub fn deadline(&self, timeout: Option<Duration>) -> Deadline {
-        let retry_for = timeout.map_or(RETRY_MAX, |it| RETRY_MAX.min(it - it / 4));
-        Deadline(self.context.clock.monotonic() + retry_for)
+        self.context.node.deadline(timeout)
     }
 
     pub(super) async fn call(
         &self,
         partition: u32,
         request: Request,
-        Deadline(deadline): Deadline,
+        deadline: Deadline,
     ) -> Result<CallScheduleCoordinatorResponse, ScheduleError> {
         let is_write = matches!(request, Request::Create(_) | Request::Cancel(_));
         let call = CallScheduleCoordinatorRequest { partition, request: Some(request) };
-        let (mut retries, mut may_be_stored) = (self.coordinators.retries(deadline), false);
-        loop {
-            let timed_out = || BrokerError::Timeout { what: "waiting for its response".to_owned() };
-            let timeout = ATTEMPT_TIMEOUT.min(retries.remaining());
-            let result = tokio::time::timeout(timeout, self.attempt(call.clone())).await;
-            let error = match result.unwrap_or_else(|_| Err(timed_out().into())) {
-                Err(error) if error.is_interruption() || error.is_not_ready() => error,
-                done => return done,
-            };
-            may_be_stored |= is_write && error.is_interruption();
-            if !retries.back_off().await {
-                let why = "the schedule coordinator did not confirm the request in time";
-                return Err(match error.is_interruption() {
-                    _ if may_be_stored => BrokerError::OutcomeUnknown { why }.into(),
-                    true => unavailable(partition, &error).into(),
-                    false => error,
-                });
-            }
-        }
+        let mode = if is_write { RetryMode::IdempotentWrite } else { RetryMode::Read };
+        let mut retries =
+            self.context.node.retries(mode("the schedule coordinator"), Some(deadline));
+        retries.run_with_timeout(ATTEMPT_TIMEOUT, || self.attempt(call.clone())).await
     }
 
     async fn attempt(

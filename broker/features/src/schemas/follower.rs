@@ -9,9 +9,10 @@ use std::time::Duration;
 use highwater_proto::internal::FollowSchemas;
 use highwater_proto::internal::call_schema_registry_request::Request;
 
-use super::leader::{RETRY_MAX, unavailable};
+use super::leader::LEADER;
 use super::registry::LogIdentity;
 use super::{SCHEMAS_TOPIC, Schemas};
+use crate::cluster::forwarding::{REQUEST_TIMEOUT, RetryMode};
 use crate::cluster::{Node, SharedView};
 use crate::error::BrokerError;
 
@@ -94,17 +95,9 @@ impl Schemas {
 
     /// Applies everything that was committed before this call. Waits for a leader if necessary.
     pub async fn catch_up(&self) -> Result<(), BrokerError> {
-        let mut retries = self.retries();
-        let attempts = async {
-            while let Err(error) = self.try_catch_up().await {
-                retries.back_off(error).await?;
-            }
-            Ok(())
-        };
-        // Callers queue behind one another, so the retries' own deadline does not bound the wait.
-        let timeout = RETRY_MAX + REFRESH_TIMEOUT;
-        let timed_out = |_| Err(unavailable(&"its leader did not respond"));
-        tokio::time::timeout(timeout, attempts).await.unwrap_or_else(timed_out)
+        // Callers queue behind one another, so an attempt does not limit its own duration.
+        let mut retries = self.node.retries(RetryMode::Read(LEADER), None);
+        retries.run_with_timeout(REQUEST_TIMEOUT, || self.try_catch_up()).await
     }
 
     /// Catches up if the leader responds promptly, and returns whether it did.

@@ -10,72 +10,34 @@ use highwater_proto::internal::{
 
 use super::errors::not_permitted;
 use super::{SCHEMAS_TOPIC, Schemas};
+use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, Retries, RetryMode, response_lost, within};
 use crate::cluster::peer::PeerError;
 use crate::coordinator::{self, Location, StoredRecord};
 use crate::error::{BrokerError, SchemaErrorKind};
 use crate::replica::{PartitionHandle, Source};
 
-/// How long a request is retried before the client gets a retriable error.
-pub(super) const RETRY_MAX: Duration = Duration::from_secs(10);
-/// How long to wait for one leader, which may have stalled and been replaced.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The recipient's name in errors.
+pub(super) const LEADER: &str = "the leader of the schema registry (topic __schemas)";
 /// The size of one response to `follow`.
 const FOLLOW_BYTES: u64 = 1 << 20;
 
-/// The retries of one request.
-pub(super) struct Retries {
-    pacing: coordinator::Retries,
-    /// Whether the leader went away during an attempt, which it may have stored.
-    pub(super) was_interrupted: bool,
-}
-
-impl Retries {
-    /// Waits before the next attempt. Returns `error` if it is final, or if time has run out.
-    pub(super) async fn back_off(&mut self, error: BrokerError) -> Result<(), BrokerError> {
-        let error = match error {
-            BrokerError::NotCoordinator { .. } => {
-                self.was_interrupted = true;
-                unavailable(&"its leader did not respond")
-            }
-            BrokerError::NotReady { .. } => error,
-            _ => return Err(error),
-        };
-        if self.pacing.back_off().await { Ok(()) } else { Err(error) }
-    }
-}
-
 impl Schemas {
-    pub(super) fn retries(&self) -> Retries {
-        let pacing = self.coordinators.retries(self.clock.monotonic() + RETRY_MAX);
-        Retries { pacing, was_interrupted: false }
+    pub(super) fn retries(&self) -> Retries<'_> {
+        self.node.retries(RetryMode::IdempotentWrite(LEADER), None)
     }
 
     /// Sends a write to the leader, and retries while the leader changes.
     pub(super) async fn write(
         &self,
         request: Request,
-        retries: &mut Retries,
+        retries: &mut Retries<'_>,
     ) -> Result<Response, BrokerError> {
         // The first write creates the topic.
         self.coordinators.partition_for("").await?;
-        loop {
-            let error = match self.call_leader(request.clone()).await {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
-            };
-            match retries.back_off(error).await {
-                Ok(()) => {}
-                Err(BrokerError::NotReady { .. }) if retries.was_interrupted => {
-                    let why = "the schema registry's leader did not confirm the request in time";
-                    return Err(BrokerError::OutcomeUnknown { why });
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        retries.run(|| self.call_leader(request.clone())).await
     }
 
-    /// Makes one attempt. It fails with `NotReady` if it had no effect, and with `NotCoordinator`
-    /// if that is unknown.
+    /// Makes one attempt.
     pub(super) async fn call_leader(&self, request: Request) -> Result<Response, BrokerError> {
         let call = CallSchemaRegistryRequest { request: Some(request) };
         let attempt = async {
@@ -86,8 +48,7 @@ impl Schemas {
                 }
             }
         };
-        let timed_out = Err(BrokerError::NotCoordinator { leader: None });
-        tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await.unwrap_or(timed_out)
+        within(ATTEMPT_TIMEOUT, attempt).await
     }
 
     /// Serves an authorized request on the leader.
@@ -151,11 +112,11 @@ pub(super) fn unavailable(cause: &impl std::fmt::Display) -> BrokerError {
 
 fn from_peer(error: PeerError) -> BrokerError {
     let PeerError::Refused { reason, message, .. } = error else {
-        return BrokerError::NotCoordinator { leader: None };
+        return response_lost();
     };
     match (SchemaErrorKind::from_reason(&reason), &*reason) {
         (Some(kind), _) => kind.error(message),
-        (None, "NOT_COORDINATOR") => BrokerError::NotCoordinator { leader: None },
+        (None, "NOT_COORDINATOR" | "OUTCOME_UNKNOWN") => response_lost(),
         // This node has validated the request, so only its kind can be unknown.
         (None, "INVALID_ARGUMENT") => {
             not_permitted("the registry's leader is too old for this request; upgrade all nodes")

@@ -68,7 +68,6 @@ pub struct SchemaOptions {
 pub struct Schemas {
     node: Node,
     calls: Arc<dyn PeerCalls>,
-    clock: Arc<dyn Clock>,
     tasks: Tasks,
     metrics: Arc<Metrics>,
     local: Arc<LocalCopy>,
@@ -97,11 +96,10 @@ impl Schemas {
         };
         let topic = InternalTopic { name: SCHEMAS_TOPIC, partitions: 1, replication_factor };
         let coordinators =
-            Coordinators::start(topic, node.clone(), Arc::clone(&clock), tasks.clone(), new_shard);
+            Coordinators::start(topic, node.clone(), clock, tasks.clone(), new_shard);
         let schemas = Arc::new(Self {
             node,
             calls,
-            clock,
             tasks,
             metrics,
             local,

@@ -8,7 +8,6 @@ use highwater_proto::v1;
 
 use super::deletion::versions_to_delete;
 use super::errors::check_subject;
-use super::leader::Retries;
 use super::local::Prepared;
 use super::{CONTENDED_STRIPES, Schemas, ids, settings};
 use crate::error::{BrokerError, SchemaErrorKind};
@@ -19,14 +18,15 @@ impl Schemas {
         request: v1::SchemaServiceRegisterRequest,
     ) -> Result<v1::SchemaServiceRegisterResponse, BrokerError> {
         check_subject(&request.subject)?;
-        let (request, mut retries) = (Arc::new(request), self.retries());
-        if let Some(registered) = self.try_register(&request, &mut retries).await? {
+        let request = Arc::new(request);
+        if let Some(registered) = self.try_register(&request).await? {
             return Ok(registered);
         }
         let stripe = partition_for_key(request.subject.as_bytes(), CONTENDED_STRIPES);
         let _turn = self.contended[stripe as usize].lock().await;
+        let mut retries = self.retries();
         loop {
-            if let Some(registered) = self.try_register(&request, &mut retries).await? {
+            if let Some(registered) = self.try_register(&request).await? {
                 return Ok(registered);
             }
             let why = "the subject keeps changing while the schema is checked; try again";
@@ -38,7 +38,6 @@ impl Schemas {
     async fn try_register(
         &self,
         request: &Arc<v1::SchemaServiceRegisterRequest>,
-        retries: &mut Retries,
     ) -> Result<Option<v1::SchemaServiceRegisterResponse>, BrokerError> {
         let prepared = self.read(|| {
             let request = Arc::clone(request);
@@ -51,13 +50,14 @@ impl Schemas {
                 return Ok(Some(v1::SchemaServiceRegisterResponse { version, is_new: false }));
             }
         };
-        let response = self.write(Request::Register(registration), retries).await?;
+        let mut retries = self.retries();
+        let response = self.write(Request::Register(registration), &mut retries).await?;
         if response.is_stale {
             return Ok(None);
         }
         let mut registered = response.registered.ok_or_else(incomplete_response)?;
         // The interrupted attempt has probably added the version.
-        registered.is_new |= retries.was_interrupted;
+        registered.is_new |= retries.may_have_written();
         Ok(Some(registered))
     }
 
@@ -81,7 +81,7 @@ impl Schemas {
                     | SchemaErrorKind::UnknownSubject
                     | SchemaErrorKind::UnknownVersion,
                 ..
-            }) if retries.was_interrupted => numbers,
+            }) if retries.may_have_written() => numbers,
             result => result?.deleted,
         };
         // Lookups by ID do not catch up while they find the schema.

@@ -72,8 +72,7 @@ pub struct Transactions {
     coordinators: Arc<Coordinators<Shard>>,
     append_queues: Arc<AppendQueues>,
     limits: Limits,
-    /// How long a request to a coordinator is retried.
-    retry_for: Duration,
+    caller_timeout: Option<Duration>,
 }
 
 impl Transactions {
@@ -91,7 +90,7 @@ impl Transactions {
             coordinators,
             append_queues: Arc::default(),
             limits,
-            retry_for: routing::RETRY_MAX,
+            caller_timeout: None,
         };
         if let Some(requests) = transactions.deps.groups.take_abort_requests() {
             tasks.spawn(transactions.clone().abort_for_groups(requests));

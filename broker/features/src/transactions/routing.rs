@@ -7,27 +7,20 @@ use highwater_proto::internal::call_transaction_coordinator_request::Request as 
 use highwater_proto::internal::call_transaction_coordinator_response::Response as PeerResponse;
 use highwater_proto::transaction::TIMEOUT_MS_DEFAULT;
 
-use super::machine::{MARKER_WAIT_MAX, Request};
+use super::machine::Request;
 use super::wire::{self, required_producer};
 use super::{Enlist, Protocol, TRANSACTIONS_TOPIC, Transactions};
+use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, RetryMode, response_lost};
 use crate::coordinator::Location;
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::replica::Outcome;
 
-/// How long a request is retried before the client gets a retriable error.
-pub(super) const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Retries use at most this fraction of a caller's timeout. The rest is for the last attempt, which
-/// may wait for markers.
-const RETRY_SHARE_DIVISOR: u32 = 4;
-/// How long to wait for another node, which may have stalled and been replaced.
-const FORWARD_TIMEOUT: Duration = MARKER_WAIT_MAX.saturating_mul(3);
+const COORDINATOR: &str = "the transaction coordinator";
 
 impl Transactions {
-    /// Returns a handle that stops retrying early enough for a caller with this timeout to receive
-    /// the error. Otherwise the caller could not tell an unavailable coordinator from a dead node.
+    /// Returns a handle for a caller with this timeout.
     pub fn within(&self, timeout: Option<Duration>) -> Self {
-        let retry_for = timeout.map_or(RETRY_MAX, |it| RETRY_MAX.min(it / RETRY_SHARE_DIVISOR));
-        Self { retry_for, ..self.clone() }
+        Self { caller_timeout: timeout, ..self.clone() }
     }
 
     /// Calls the coordinator of `name`. Every request is safe to repeat.
@@ -50,48 +43,44 @@ impl Transactions {
         let is_commit = matches!(&request, PeerRequest::End(end) if end.commit);
         let (name, request) = (name.to_owned(), Some(request));
         let call = internal::CallTransactionCoordinatorRequest { partition, name, request };
-        let mut retries = self.coordinators.retries(self.deps.clock.monotonic() + self.retry_for);
-        let mut may_have_committed = false;
-        loop {
-            let error = match self.attempt(&call).await {
-                Err(error) if error.is_retriable() => error,
-                // A client takes this error to mean "not committed", unless it has repeated the
-                // request itself.
-                Err(error) if may_have_committed && is_taken_over(&error) => {
-                    return Err(unavailable(
-                        partition,
-                        &"the outcome of an earlier attempt is unknown",
-                    ));
-                }
-                done => return done,
-            };
-            may_have_committed = is_commit;
-            if !retries.back_off().await {
-                return Err(match error {
-                    BrokerError::Transaction { .. } => error,
-                    _ => unavailable(partition, &error),
-                });
-            }
-        }
+        let mode = if is_commit { RetryMode::IdempotentWrite } else { RetryMode::Read };
+        let node = &self.deps.node;
+        let mut retries = node.retries(mode(COORDINATOR), Some(node.deadline(self.caller_timeout)));
+        let result = retries.run_with_timeout(ATTEMPT_TIMEOUT, || self.attempt(&call, is_commit));
+        let result = result.await;
+        result.map_err(|error| match error {
+            // A client takes this error to mean "not committed", unless it has repeated the request
+            // itself.
+            _ if retries.may_have_written() && is_taken_over(&error) => response_lost(),
+            BrokerError::NotReady { why } => unavailable(partition, &why),
+            _ => error,
+        })
     }
 
     async fn attempt(
         &self,
         call: &internal::CallTransactionCoordinatorRequest,
+        is_commit: bool,
     ) -> Result<PeerResponse, BrokerError> {
-        let address = match self.coordinators.locate(call.partition) {
-            Ok(Location::Local) => return self.serve(call.clone()).await,
-            Ok(Location::Remote(address)) => address,
-            Err(error) => return Err(unavailable(call.partition, &error)),
+        let location = self.coordinators.locate(call.partition);
+        let result = match location.map_err(|error| unavailable(call.partition, &error))? {
+            Location::Local => self.serve(call.clone()).await,
+            Location::Remote(address) => {
+                let sent = self.deps.calls.call_transaction_coordinator(&address, call.clone());
+                match sent.await.map(|it| it.response) {
+                    Ok(Some(PeerResponse::Failure(failure))) => Err(wire::decode_failure(failure)),
+                    Ok(response) => response.ok_or_else(|| wire::unexpected(&"nothing")),
+                    Err(error) => Err(unavailable(call.partition, &error)),
+                }
+            }
         };
-        let forwarded = self.deps.calls.call_transaction_coordinator(&address, call.clone());
-        let response = tokio::time::timeout(FORWARD_TIMEOUT, forwarded).await;
-        let response =
-            response.map_err(|_| unavailable(call.partition, &"it did not respond in time"))?;
-        match response.map_err(|error| unavailable(call.partition, &error))?.response {
-            Some(PeerResponse::Failure(failure)) => Err(wire::decode_failure(failure)),
-            response => response.ok_or_else(|| wire::unexpected(&"nothing")),
-        }
+        result.map_err(|error| match error {
+            _ if !error.is_retriable() => error,
+            // Even a coordinator that responds may have stored the commit, and wait for markers.
+            _ if is_commit => response_lost(),
+            BrokerError::Transaction { .. } => error,
+            _ => unavailable(call.partition, &error),
+        })
     }
 
     /// Serves a request that another node has authorized and forwarded.

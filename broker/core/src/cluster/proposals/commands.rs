@@ -13,6 +13,7 @@ use highwater_proto::internal::{
 };
 use prost::Message;
 
+use crate::cluster::forwarding::{REQUEST_TIMEOUT, RetryMode, prerequisite_failed, response_lost};
 use crate::cluster::metadata::log_history::LOG_HISTORY_LEVEL;
 use crate::cluster::metadata::{CHECKED_COMMANDS_LEVEL, REJECTED_TOPICS_LEVEL, REQUEST_EXPIRED};
 use crate::cluster::node::Node;
@@ -26,13 +27,9 @@ use crate::cluster::view::queues::QUEUES_LEVEL;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, QueueOrder};
 use crate::error::{Argument, BrokerError, CapacityLimit, QueueErrorKind, check_feature_level};
 
-/// Timeout for a request to the metadata group.
-pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a new topic's leader elections. The topic is created even if they time out.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCEMENT_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// Backoff between attempts to reach the metadata leader.
-pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Number of producer ids in one lease.
 const PRODUCER_IDS_PER_LEASE: u32 = 1_000;
 
@@ -96,23 +93,12 @@ impl Node {
         let cluster_level = self.metadata().feature_level;
         check_level(&command, needed_level, cluster_level)?;
         self.add_checks(&mut command);
-        let attempt = async {
-            loop {
-                let requested_at = self.inner.deps.clock.monotonic();
-                match self.try_propose(&command).await {
-                    Ok(outcome) => return (outcome, requested_at),
-                    Err(error) => {
-                        tracing::debug!(%error, "the metadata group did not respond; retrying");
-                        tokio::time::sleep(RETRY_BACKOFF).await;
-                    }
-                }
-            }
+        let mut retries = self.retries(RetryMode::IdempotentWrite("the metadata leader"), None);
+        let attempt = || async {
+            let requested_at = self.inner.deps.clock.monotonic();
+            self.try_propose(&command).await.map(|outcome| (outcome, requested_at))
         };
-        let (outcome, requested_at) = tokio::time::timeout(COMMAND_TIMEOUT, attempt)
-            .await
-            .map_err(|_| BrokerError::NotReady {
-                why: "the metadata group has no leader; a majority of the nodes must be up".into(),
-            })?;
+        let (outcome, requested_at) = retries.run_with_timeout(REQUEST_TIMEOUT, attempt).await?;
         if matches!(outcome.reason.as_str(), "TOPIC_EXISTS" | "QUEUE_EXISTS") {
             // The loser of a race then uses what the winner created. Other rejections do not
             // wait, because a removed node never applies them.
@@ -126,22 +112,23 @@ impl Node {
 
     /// Makes one attempt. Every error is retriable.
     async fn try_propose(&self, command: &MetadataCommand) -> Result<MetadataOutcome, BrokerError> {
+        let failed = |reason: &str| match reason {
+            "OUTCOME_UNKNOWN" | "INTERNAL" => response_lost(),
+            _ => BrokerError::NotReady {
+                why: "the metadata group has no leader; a majority of the nodes must be up".into(),
+            },
+        };
         let leader = self.metadata_leader();
         if leader == self.id() {
-            return self.propose_metadata_here(command.clone()).await;
+            let outcome = self.propose_metadata_here(command.clone()).await;
+            return outcome.map_err(|error| failed(error.reason()));
         }
-        let view = self.shared_view();
-        let Some(node) = view.nodes.get(&leader) else {
-            return Err(BrokerError::NotLeader { leader: None });
-        };
+        let address = self.internal_address_of(leader).map_err(|error| failed(error.reason()))?;
         let request = ProposeMetadataRequest { command: Some(command.clone()) };
-        let response =
-            self.inner.deps.calls.propose_metadata(&node.internal_address, request).await;
-        match response {
+        match self.inner.deps.calls.propose_metadata(&address, request).await {
             Ok(response) => Ok(response.outcome.unwrap_or_default()),
-            Err(error @ (PeerError::Unreachable { .. } | PeerError::Refused { .. })) => {
-                Err(BrokerError::NotReady { why: error.to_string() })
-            }
+            Err(PeerError::Refused { reason, .. }) => Err(failed(&reason)),
+            Err(PeerError::Unreachable { .. }) => Err(response_lost()),
         }
     }
 
@@ -169,7 +156,7 @@ impl Node {
         // `wait_for` returns a read guard. Drop it before reading the metadata again: a waiting
         // writer blocks new readers.
         let is_applied =
-            tokio::time::timeout(COMMAND_TIMEOUT, applied).await.is_ok_and(|seen| seen.is_ok());
+            tokio::time::timeout(REQUEST_TIMEOUT, applied).await.is_ok_and(|seen| seen.is_ok());
         match is_applied {
             true => {
                 self.refresh_view();
@@ -222,7 +209,8 @@ impl Node {
             return Err(BrokerError::UnknownTopic { topic: name.to_owned() });
         }
         let create = self.place_topic(name, partitions, 0, Vec::new())?;
-        self.propose_topic(internal::CreateTopic { is_automatic: true, ..create }).await
+        let create = internal::CreateTopic { is_automatic: true, ..create };
+        self.propose_topic(create).await.map_err(prerequisite_failed)
     }
 
     /// Prevents a topic from being created on first use, until it has been created explicitly.
@@ -401,7 +389,8 @@ impl Node {
         {
             let count = PRODUCER_IDS_PER_LEASE;
             let lease = internal::LeaseProducerIds { node_id: self.id(), count };
-            let outcome = self.propose_metadata(command(Command::LeaseProducerIds(lease))).await?;
+            let outcome = self.propose_metadata(command(Command::LeaseProducerIds(lease))).await;
+            let outcome = outcome.map_err(prerequisite_failed)?;
             *unused_ids = (outcome.first_producer_id, outcome.first_producer_id + i64::from(count));
         }
         unused_ids.0 += 1;

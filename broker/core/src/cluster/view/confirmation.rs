@@ -11,17 +11,15 @@ use highwater_proto::internal::GetMembersRequest;
 use highwater_proto::v1::AuthState;
 
 use crate::cluster::METADATA_GROUP;
+use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, REQUEST_TIMEOUT, RetryMode};
 use crate::cluster::membership::majority::GET_MEMBERS_LEVEL;
 use crate::cluster::node::Node;
-use crate::cluster::proposals::commands::{COMMAND_TIMEOUT, RETRY_BACKOFF};
 use crate::error::BrokerError;
 
 /// Number of renewals per `age_max`.
 const RENEWALS: u32 = 10;
-/// Timeout for one request to the leader. After this long, another leader may have been elected, so
-/// it is better to retry than to wait.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Longest interval between background attempts while they fail.
+/// The first and the longest interval between background attempts while they fail.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
 impl Node {
@@ -83,16 +81,14 @@ impl Node {
     /// Waits until the view holds every change that was acknowledged before this call.
     #[doc(hidden)]
     pub async fn confirm_metadata(&self) -> Result<(), BrokerError> {
-        let attempts = async {
-            while self.try_confirm().await.is_none() {
-                tokio::time::sleep(RETRY_BACKOFF).await;
-            }
-        };
-        tokio::time::timeout(COMMAND_TIMEOUT, attempts).await.map_err(|_| BrokerError::NotReady {
+        let no_leader = || BrokerError::NotReady {
             why: "the metadata group has no leader to confirm users and permissions with; a \
                   majority of the nodes must be up, or use the admin socket"
                 .to_owned(),
-        })
+        };
+        let attempt = || async { self.try_confirm().await.ok_or_else(no_leader) };
+        let mut retries = self.retries(RetryMode::Read("the metadata leader"), None);
+        retries.run_with_timeout(REQUEST_TIMEOUT, attempt).await
     }
 
     async fn try_confirm(&self) -> Option<()> {
@@ -129,7 +125,7 @@ impl Node {
     pub(crate) async fn confirmation_loop(self) {
         let interval = self.inner.confirmation.policy.age_max / RENEWALS;
         let work = async {
-            let (mut backoff, mut has_warned) = (RETRY_BACKOFF, false);
+            let (mut backoff, mut has_warned) = (BACKOFF_MIN, false);
             loop {
                 if self.try_confirm().await.is_some() {
                     if std::mem::take(&mut has_warned) {
@@ -137,7 +133,7 @@ impl Node {
                             "users and permissions are confirmed; serving clients again"
                         );
                     }
-                    backoff = RETRY_BACKOFF;
+                    backoff = BACKOFF_MIN;
                     tokio::time::sleep(interval).await;
                     continue;
                 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use highwater_client::Start;
+use highwater_client::{Start, timestamp};
 
 use crate::env;
 use crate::failure::Failure;
@@ -104,7 +104,7 @@ fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return parse_numeric_time(text);
     }
-    parse_date(text).ok_or_else(invalid)
+    timestamp::parse(text).ok_or_else(invalid)
 }
 
 const YEAR_1971_MS: i64 = 31_536_000_000;
@@ -131,8 +131,8 @@ fn parse_numeric_time(digits: &str) -> Result<i64, String> {
         Ok(number / 1_000)
     } else if since_2000(1_000_000_000) {
         Ok(number / 1_000_000)
-    } else if let Some(days) = days_since_epoch_undashed(digits) {
-        Ok(days * 86_400_000)
+    } else if let Some(ms) = parse_undashed_date(digits) {
+        Ok(ms)
     } else {
         Err(format!("'{digits}' would be a time in {}: {TIME_FORMATS}", nearest_year(number)))
     }
@@ -143,20 +143,11 @@ fn nearest_year(ms: i64) -> &'static str {
     if ms < YEAR_1971_MS { "1970" } else { "a year beyond 9999" }
 }
 
-/// Parses a date such as `20260131` into days since the Unix epoch.
-fn days_since_epoch_undashed(digits: &str) -> Option<i64> {
+/// Parses a date such as `20260131` into milliseconds since the Unix epoch.
+fn parse_undashed_date(digits: &str) -> Option<i64> {
     let (year, month, day) = (digits.get(..4)?, digits.get(4..6)?, digits.get(6..)?);
-    let days = days_since_epoch(&format!("{year}-{month}-{day}"))?;
-    (1_900..2_100).contains(&year.parse::<i64>().ok()?).then_some(days)
-}
-
-/// Parses an ISO 8601 date, or date and time, into milliseconds since the Unix epoch.
-fn parse_date(text: &str) -> Option<i64> {
-    let (date, time) = text.split_once(['T', 't', ' ']).unwrap_or((text, "00:00:00Z"));
-    let days = days_since_epoch(date)?;
-    let (clock, shift_ms) = split_zone(time)?;
-    let time_ms = clock_ms(clock)?;
-    days.checked_mul(86_400_000)?.checked_add(time_ms)?.checked_sub(shift_ms)
+    let ms = timestamp::parse(&format!("{year}-{month}-{day}"))?;
+    (1_900..2_100).contains(&year.parse::<i64>().ok()?).then_some(ms)
 }
 
 /// Displays milliseconds since the Unix epoch as `2026-01-31T12:00:00.250Z`, which [`parse_time`]
@@ -165,81 +156,11 @@ pub(crate) struct Timestamp(pub(crate) i64);
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (days, ms) = (self.0.div_euclid(86_400_000), self.0.rem_euclid(86_400_000));
-        // Years start in March here, as in `days_since_epoch`, and repeat in 400-year cycles.
-        let days = days + 719_468;
-        let (cycle, day_of_cycle) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-        let year_of_cycle = (day_of_cycle - day_of_cycle / 1_460 + day_of_cycle / 36_524
-            - day_of_cycle / 146_096)
-            / 365;
-        let day_of_year =
-            day_of_cycle - (365 * year_of_cycle + year_of_cycle / 4 - year_of_cycle / 100);
-        let month = (5 * day_of_year + 2) / 153;
-        let day = day_of_year - (153 * month + 2) / 5 + 1;
-        let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-        let year = cycle * 400 + year_of_cycle + next;
-        let (hour, minute) = (ms / 3_600_000, ms / 60_000 % 60);
-        let (second, ms) = (ms / 1_000 % 60, ms % 1_000);
-        write!(
-            formatter,
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z"
-        )
+        // The fraction is always shown, so that columns align.
+        let text = timestamp::rfc3339(self.0);
+        let fraction = if self.0 % 1_000 == 0 { ".000" } else { "" };
+        write!(formatter, "{}{fraction}Z", text.trim_matches(['+', 'Z']))
     }
-}
-
-/// Parses exactly `digits` ASCII digits into a number in `from..=to`.
-fn number(text: &str, digits: usize, from: i64, to: i64) -> Option<i64> {
-    let plain = text.len() == digits && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|value| plain && (from..=to).contains(value))
-}
-
-fn days_since_epoch(date: &str) -> Option<i64> {
-    let mut parts = date.splitn(3, '-');
-    let year = number(parts.next()?, 4, 1, 9999)?;
-    let month = number(parts.next()?, 2, 1, 12)?;
-    let day = number(parts.next()?, 2, 1, 31)?;
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let month_days = match month {
-        2 => 28 + i64::from(leap),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    };
-    if day > month_days {
-        return None;
-    }
-    // Years start in March here, so that the leap day is the last day of a year.
-    let (year, month) = if month <= 2 { (year - 1, month + 9) } else { (year, month - 3) };
-    let day_of_year = (153 * month + 2) / 5 + day - 1;
-    let days = 365 * year + year / 4 - year / 100 + year / 400 + day_of_year;
-    // 1 March of year 0 lies this many days before 1970.
-    Some(days - 719_468)
-}
-
-/// Splits `12:00:00+01:00` into the time of day and the UTC offset in milliseconds.
-fn split_zone(time: &str) -> Option<(&str, i64)> {
-    if let Some(clock) = time.strip_suffix(['Z', 'z']) {
-        return Some((clock, 0));
-    }
-    match time.rfind(['+', '-']) {
-        None => Some((time, 0)),
-        Some(at) => {
-            let (hours, minutes) = time[at + 1..].split_once(':')?;
-            let shift_ms =
-                number(hours, 2, 0, 23)? * 3_600_000 + number(minutes, 2, 0, 59)? * 60_000;
-            Some((&time[..at], if time[at..].starts_with('-') { -shift_ms } else { shift_ms }))
-        }
-    }
-}
-
-fn clock_ms(clock: &str) -> Option<i64> {
-    let mut parts = clock.splitn(3, ':');
-    let hours = number(parts.next()?, 2, 0, 23)?;
-    let minutes = number(parts.next()?, 2, 0, 59)?;
-    let seconds = parts.next().unwrap_or("00");
-    let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
-    let plain = (1..=9).contains(&fraction.len()) && fraction.bytes().all(|b| b.is_ascii_digit());
-    let fraction_ms: i64 = format!("{fraction:0<3}").get(..3)?.parse().ok().filter(|_| plain)?;
-    Some((hours * 3_600 + minutes * 60 + number(whole, 2, 0, 59)?) * 1_000 + fraction_ms)
 }
 
 #[cfg(test)]
@@ -301,12 +222,14 @@ mod tests {
     #[test]
     fn formatted_timestamps_round_trip() {
         assert_eq!(Timestamp(1_357_034_400_250).to_string(), "2013-01-01T10:00:00.250Z");
+        assert_eq!(Timestamp(0).to_string(), "1970-01-01T00:00:00.000Z");
+        assert_eq!(Timestamp(i64::MAX).to_string(), "292278994-08-17T07:12:55.807Z");
         assert_eq!(Timestamp(-1).to_string(), "1969-12-31T23:59:59.999Z");
         // Days around month ends, year ends and leap days.
         for day in [0, 58, 59, 60, 364, 365, 10_956, 11_015, 11_016, 11_017, 11_323, 47_540, 47_541]
         {
             let ms = day * 86_400_000 + 1;
-            assert_eq!(parse_date(&Timestamp(ms).to_string()), Some(ms), "{day}");
+            assert_eq!(timestamp::parse(&Timestamp(ms).to_string()), Some(ms), "{day}");
         }
     }
 

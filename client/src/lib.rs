@@ -140,26 +140,14 @@ pub use group::{
     GroupListing, GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow,
     PendingOffset, TransactionalEvents,
 };
-/// Shared with `broker-cli`, which depends only on this crate.
+/// Shared with `broker-cli`, which does not depend on `highwater-proto`.
 #[doc(hidden)]
 pub use highwater_proto::batch::{LARGE_BATCH_BYTES_MAX, LARGE_RECORD_BYTES_MAX};
-/// Shared with `broker-cli`, which depends only on this crate.
-#[doc(hidden)]
-pub use highwater_proto::bounded;
 pub use highwater_proto::deletion::Deletion;
-/// Shared with `broker-cli`, which depends only on this crate.
-#[doc(hidden)]
-pub use highwater_proto::dependents;
-/// Shared with `broker-cli`, which depends only on this crate.
-#[doc(hidden)]
-pub use highwater_proto::escape;
 pub use highwater_proto::isolation::Isolation;
-/// Shared with `broker-cli`, which depends only on this crate.
+/// Shared with `broker-cli`, which does not depend on `highwater-proto`.
 #[doc(hidden)]
-pub use highwater_proto::pem;
-/// Shared with `broker-cli`, which depends only on this crate.
-#[doc(hidden)]
-pub use highwater_proto::quantity;
+pub use highwater_proto::{bounded, dependents, escape, pem, quantity, timestamp, typed};
 pub use operate::{
     Copies, FeatureLevelChange, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy,
 };

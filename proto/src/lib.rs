@@ -30,6 +30,8 @@ pub mod responder;
 pub mod schedule;
 pub mod schema;
 pub mod stall;
+#[doc(hidden)]
+pub mod timestamp;
 pub mod transaction;
 pub mod typed;
 

@@ -1,6 +1,6 @@
 //! CloudEvents attributes and their header names in the Kafka protocol binding.
 
-use prost_types::Timestamp;
+use highwater_proto::timestamp::rfc3339;
 
 use super::{TraceContext, trace};
 use crate::record::Header;
@@ -80,11 +80,6 @@ impl Attributes {
         }
         headers
     }
-}
-
-fn rfc3339(time_ms: i64) -> String {
-    let nanos = i32::try_from(time_ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
-    Timestamp { seconds: time_ms.div_euclid(1_000), nanos }.to_string()
 }
 
 #[cfg(test)]

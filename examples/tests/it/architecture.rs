@@ -39,7 +39,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("client/derive", &[]),
     // For users' tests: the only crate that depends on both the broker and the client.
     ("client/testing", &["broker", "client", "storage"]),
-    ("cli", &["client", "platform", "schemas"]),
+    ("cli", &["client", "platform", "schemas", "transport"]),
     ("examples", &["client"]),
     ("examples/shop", &["client"]),
     // The micro-benchmarks measure the codec and the log themselves.

@@ -1,87 +1,27 @@
 //! Reads a certificate's expiry date from its DER encoding. Validation is left to rustls.
 
-const SEQUENCE: u8 = 0x30;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-/// The tag `[0]` of the version field, which X.509 v1 certificates lack.
-const VERSION: u8 = 0xa0;
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
+use der::{Reader, SliceReader, Tag, Tagged};
 
 /// Returns a certificate's `notAfter` (RFC 5280, 4.1) in Unix seconds, or `None` if it is
 /// malformed.
 pub(super) fn not_after(certificate: &[u8]) -> Option<i64> {
-    let (mut outer, _) = expect(certificate, SEQUENCE)?;
-    let mut fields = take(&mut outer, SEQUENCE)?;
-    if fields.first() == Some(&VERSION) {
-        take(&mut fields, VERSION)?;
-    }
-    // Skip the serial number, signature algorithm and issuer.
-    for _ in 0..3 {
-        element(fields).map(|(_, _, rest)| fields = rest)?;
-    }
-    let mut validity = take(&mut fields, SEQUENCE)?;
-    element(validity).map(|(_, _, rest)| validity = rest)?;
-    let (kind, date, _) = element(validity)?;
-    parse_time(kind, date)
-}
-
-/// Splits off the first element of `der`, and returns its tag, its content and the remaining bytes.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&tag, rest) = der.split_first()?;
-    let (&first, rest) = rest.split_first()?;
-    let (length, rest) = match first {
-        0..=0x7f => (usize::from(first), rest),
-        // Long form: the next bytes hold the length. Certificates need at most three.
-        0x81..=0x83 => {
-            let (bytes, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
-            (bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
-        }
-        _ => return None,
+    let certificate = elements(certificate).next()?;
+    let signed = elements(certificate.value()).next()?;
+    // The sequences before the validity are the signature algorithm and the issuer.
+    let validity = elements(signed.value()).filter(|it| it.tag() == Tag::Sequence).nth(2)?;
+    let time = elements(validity.value()).nth(1)?;
+    let since_epoch = match time.tag() {
+        Tag::UtcTime => time.decode_as::<UtcTime>().ok()?.to_unix_duration(),
+        _ => time.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
     };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((tag, content, rest))
+    since_epoch.as_secs().try_into().ok()
 }
 
-fn expect(der: &[u8], expected: u8) -> Option<(&[u8], &[u8])> {
-    element(der).filter(|(tag, _, _)| *tag == expected).map(|(_, content, rest)| (content, rest))
-}
-
-/// Returns the content of the next element, which must have this tag, and advances `der` past it.
-fn take<'a>(der: &mut &'a [u8], expected: u8) -> Option<&'a [u8]> {
-    let (content, rest) = expect(der, expected)?;
-    *der = rest;
-    Some(content)
-}
-
-/// Parses the two date formats of certificates: `YYMMDDHHMMSSZ` until 2049, then `YYYYMMDDHHMMSSZ`.
-fn parse_time(kind: u8, date: &[u8]) -> Option<i64> {
-    let text = std::str::from_utf8(date).ok()?.strip_suffix('Z')?;
-    let (year, text) = match kind {
-        UTC_TIME => {
-            let (year, text) = text.split_at_checked(2)?;
-            let year: i64 = year.parse().ok()?;
-            (year + if year < 50 { 2000 } else { 1900 }, text)
-        }
-        GENERALIZED_TIME => {
-            let (year, text) = text.split_at_checked(4)?;
-            (year.parse().ok()?, text)
-        }
-        _ => return None,
-    };
-    if text.len() != 10 || !text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    let part = |at: usize| text[at..at + 2].parse::<i64>().ok();
-    let days = days_since_1970(year, part(0)?, part(2)?);
-    Some(((days * 24 + part(4)?) * 60 + part(6)?) * 60 + part(8)?)
-}
-
-/// Returns the days from 1970-01-01 to a Gregorian date. Years are counted from March, which puts
-/// the leap day last.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let months_since_march = (month + 9) % 12;
-    let day_of_year = (153 * months_since_march + 2) / 5 + day - 1;
-    year * 365 + year / 4 - year / 100 + year / 400 + day_of_year - 719_468
+/// Yields consecutive elements, up to the first that is malformed.
+fn elements(bytes: &[u8]) -> impl Iterator<Item = AnyRef<'_>> {
+    let mut reader = SliceReader::new(bytes).ok();
+    std::iter::from_fn(move || reader.as_mut()?.decode().ok())
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use highwater_proto::timestamp::rfc3339;
 use highwater_proto::{media_type, v1};
-use prost_types::Timestamp;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -122,9 +122,7 @@ fn add_missing_attributes<'a>(
     }
     attributes.retain(|name, value| !value.is_empty() || !REQUIRED.contains(name));
     if !attributes.contains_key("specversion") && TIMES_MS.contains(&record.timestamp_ms) {
-        let nanos = i32::try_from(record.timestamp_ms % 1_000 * 1_000_000).unwrap_or_default();
-        let time = Timestamp { seconds: record.timestamp_ms / 1_000, nanos };
-        attributes.entry("time").or_insert_with(|| time.to_string().into());
+        attributes.entry("time").or_insert_with(|| rfc3339(record.timestamp_ms).into());
     }
     let Cursor { topic, topic_id, .. } = cursor;
     let id = || format!("{topic_id}/{partition}/{}", record.offset).into();

@@ -3,9 +3,9 @@
 use std::fmt::Write;
 
 use highwater_proto::quantity::parse_duration;
+use highwater_proto::timestamp;
 use highwater_proto::v1::Position;
 use highwater_proto::v1::position::{At, End, Start};
-use prost_types::Timestamp;
 
 use super::http_error::HttpError;
 use crate::service::{Cursor, LogPosition};
@@ -93,17 +93,7 @@ pub(super) fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
         Ok(seconds) if SECONDS.contains(&seconds) => Ok(seconds * 1_000),
         Ok(ms) if ms == 0 || ms >= YEAR_1971_MS => Ok(ms),
         Ok(_) => Err(unreadable()),
-        Err(_) => {
-            // Browsers omit the seconds.
-            let text = if text.len() == "2026-01-31T12:00".len() {
-                format!("{text}:00")
-            } else {
-                text.to_owned()
-            };
-            let Timestamp { seconds, nanos } = text.parse().map_err(|_| unreadable())?;
-            let ms = seconds.checked_mul(1_000).ok_or_else(unreadable)?;
-            Ok(ms.saturating_add(i64::from(nanos) / 1_000_000))
-        }
+        Err(_) => timestamp::parse(text).ok_or_else(unreadable),
     }
 }
 

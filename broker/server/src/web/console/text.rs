@@ -4,9 +4,9 @@
 
 use std::fmt::Display;
 
+pub(super) use highwater_proto::timestamp::rfc3339;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use prost_types::Timestamp;
 
 /// The characters to percent-encode: all except the unreserved ones of RFC 3986.
 pub(in crate::web) const URL_ENCODE_SET: &AsciiSet =
@@ -89,12 +89,6 @@ pub(super) fn duration(ms: i64) -> String {
         rest %= seconds;
     }
     parts.join(" ")
-}
-
-/// Formats Unix milliseconds as in RFC 3339, in UTC.
-pub(super) fn rfc3339(ms: i64) -> String {
-    let nanos = i32::try_from(ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
-    Timestamp { seconds: ms.div_euclid(1_000), nanos }.to_string()
 }
 
 /// Renders a timestamp in UTC. The browser converts it to the zone that the user has chosen.

@@ -575,11 +575,7 @@ pub(crate) fn env_var(name: &str) -> Option<String> {
 /// Strips surrounding whitespace and the quotes that `docker --env-file` leaves in a value. Returns
 /// `None` if the result is empty.
 pub(crate) fn clean_value(value: String) -> Option<String> {
-    let text = value.trim();
-    let inside = ['"', '\''].into_iter().find_map(|quote| {
-        text.strip_prefix(quote)?.strip_suffix(quote).filter(|inside| !inside.contains(quote))
-    });
-    Some(inside.unwrap_or(text).to_owned()).filter(|text| !text.is_empty())
+    Some(highwater_client::typed::value(&value).to_owned()).filter(|text| !text.is_empty())
 }
 
 fn parse_pair(text: &str) -> Result<(String, String), String> {

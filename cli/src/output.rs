@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
 use highwater_client::escape;
+pub(crate) use highwater_client::quantity::format_size as human_bytes;
 use highwater_client::quantity::{self, Quantity};
 use serde::Serialize;
 
@@ -89,16 +90,13 @@ where
     C: IntoIterator<Item = String>,
 {
     let columns = if io::stdout().is_terminal() { TERMINAL_COLUMNS } else { usize::MAX };
-    table_within(columns, headings, rows)
+    table_within(columns, headings, rows.into_iter().map(Vec::from_iter).collect())
 }
 
-fn table_within<R, C>(columns: usize, headings: &[&str], rows: R) -> String
-where
-    R: IntoIterator<Item = C>,
-    C: IntoIterator<Item = String>,
-{
-    let escaped = |row: C| row.into_iter().map(|cell| escape::line(&cell).into_owned()).collect();
-    let mut rows: Vec<Vec<String>> = rows.into_iter().map(escaped).collect();
+fn table_within(columns: usize, headings: &[&str], mut rows: Vec<Vec<String>>) -> String {
+    for cell in rows.iter_mut().flatten() {
+        *cell = escape::line(cell).into_owned();
+    }
     let width = |at: usize| {
         let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.chars().count());
         cells.chain(headings.get(at).map(|heading| heading.len())).max().unwrap_or(0)
@@ -173,38 +171,9 @@ pub(crate) fn or_unknown<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "?".to_owned(), |value| value.to_string())
 }
 
-/// Formats a size: `1536` becomes `1.5 KiB`.
-pub(crate) fn human_bytes(bytes: u64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut value = bytes as f64;
-    let mut unit = "B";
-    for next in UNITS {
-        if value < 1024.0 {
-            break;
-        }
-        value /= 1024.0;
-        unit = next;
-    }
-    format!("{value:.1} {unit}")
-}
-
 /// Formats a duration: `90061000` becomes `1d 1h 1m 1s`.
 pub(crate) fn human_duration_ms(ms: u64) -> String {
-    if ms < 1000 {
-        return format!("{ms} ms");
-    }
-    let mut rest = ms / 1000;
-    let mut parts = Vec::new();
-    for (unit, seconds) in [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)] {
-        if rest >= seconds {
-            parts.push(format!("{}{unit}", rest / seconds));
-            rest %= seconds;
-        }
-    }
-    parts.join(" ")
+    quantity::format_duration(ms, usize::MAX)
 }
 
 /// Formats a configuration value with its human-readable form: `604800000 (7d)`,
@@ -327,7 +296,7 @@ mod tests {
     #[test]
     fn last_column_is_word_wrapped_on_a_terminal() {
         let text = "How long tombstones are kept in compacted topics, which is a day unless it is set otherwise.";
-        let rows = || [["delete.retention.ms".to_owned(), text.to_owned()]];
+        let rows = || vec![vec!["delete.retention.ms".to_owned(), text.to_owned()]];
         let rendered = table_within(80, &["key", "description"], rows());
         assert!(rendered.lines().all(|line| line.chars().count() <= 80), "{rendered}");
         let words: Vec<&str> = rendered.split_whitespace().skip(3).collect();

@@ -1,4 +1,4 @@
-//! Parses sizes and durations with units, such as `64MiB`, `64MB`, `7d` and `50ms`.
+//! Parses and formats sizes and durations with units, such as `64MiB`, `64MB`, `7d` and `50ms`.
 //!
 //! The broker's configuration, topic settings, the HTTP API and `broker-cli` all use this parser.
 
@@ -74,6 +74,35 @@ impl Quantity {
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let has_unit = text.ends_with(|c: char| c.is_ascii_alphabetic());
     Quantity::Duration.read(text).filter(|_| has_unit).map(Duration::from_millis)
+}
+
+/// Formats a size: `1536` becomes `1.5 KiB`.
+pub fn format_size(bytes: u64) -> String {
+    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    if bytes < 1024 {
+        return format!("{bytes} B");
+    }
+    let mut value = bytes as f64;
+    let mut unit = "B";
+    for next in UNITS {
+        if value < 1024.0 {
+            break;
+        }
+        value /= 1024.0;
+        unit = next;
+    }
+    format!("{value:.1} {unit}")
+}
+
+/// Formats a duration with its largest `units_max` units: `90061000` becomes `1d 1h 1m 1s`.
+pub fn format_duration(ms: u64, units_max: usize) -> String {
+    if ms < 1_000 {
+        return format!("{ms} ms");
+    }
+    let s = ms / 1_000;
+    let parts = [(s / 86_400, 'd'), (s / 3_600 % 24, 'h'), (s / 60 % 60, 'm'), (s % 60, 's')];
+    let parts = parts.into_iter().filter(|(count, _)| *count > 0).take(units_max);
+    parts.map(|(count, unit)| format!("{count}{unit}")).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

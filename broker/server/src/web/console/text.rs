@@ -4,6 +4,8 @@
 
 use std::fmt::Display;
 
+use highwater_proto::quantity::format_duration;
+pub(super) use highwater_proto::quantity::format_size as size;
 pub(super) use highwater_proto::timestamp::rfc3339;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -57,38 +59,9 @@ pub(super) fn partial_sum<T: Default + PartialEq>(
     }
 }
 
-/// Formats `1536` as `1.5 KiB`.
-pub(super) fn size(bytes: u64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut value = bytes as f64;
-    let mut unit = "B";
-    for next in UNITS {
-        if value < 1024.0 {
-            break;
-        }
-        value /= 1024.0;
-        unit = next;
-    }
-    format!("{value:.1} {unit}")
-}
-
 /// Formats `90061000` as `1d 1h`, with at most two units.
 pub(super) fn duration(ms: i64) -> String {
-    if ms < 1_000 {
-        return format!("{ms} ms");
-    }
-    let mut rest = ms / 1_000;
-    let mut parts = Vec::new();
-    for (unit, seconds) in [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)] {
-        if rest >= seconds && parts.len() < 2 {
-            parts.push(format!("{}{unit}", rest / seconds));
-        }
-        rest %= seconds;
-    }
-    parts.join(" ")
+    u64::try_from(ms).map_or_else(|_| format!("{ms} ms"), |ms| format_duration(ms, 2))
 }
 
 /// Renders a timestamp in UTC. The browser converts it to the zone that the user has chosen.

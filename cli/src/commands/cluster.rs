@@ -1,6 +1,8 @@
 //! `cluster info`, `members`, `transfer-leader`, `move`, `replace-replica` and `health --readyz`.
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use bytes::Bytes;
+use highwater_transport::http1::{Connection, Error};
+use http::{Request, StatusCode, header};
 use tokio::net::TcpStream;
 
 use super::Session;
@@ -10,7 +12,7 @@ use crate::output::{self, or_dash, table};
 use crate::views::{ClusterView, LeaderView, NodeView};
 
 /// The maximum size of a `/readyz` response.
-const READY_RESPONSE_BYTES_MAX: u64 = 64 << 10;
+const READY_RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) async fn info(session: &Session, out: OutputArgs) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
@@ -62,7 +64,7 @@ pub(crate) async fn members(session: &Session, out: OutputArgs) -> Result<(), Fa
 /// Checks one node's HTTP readiness endpoint.
 pub(crate) async fn ready(session: &Session, address: &str) -> Result<(), Failure> {
     let result = tokio::time::timeout(session.timeout, get_ready(address)).await;
-    let response = match result {
+    let (status, body) = match result {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => {
             return Err(Failure::new(Exit::Unhealthy, format!("{address}: {error}"))
@@ -73,22 +75,20 @@ pub(crate) async fn ready(session: &Session, address: &str) -> Result<(), Failur
             return Err(Failure::new(Exit::TimedOut, message));
         }
     };
-    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
-    if head.split(' ').nth(1) == Some("200") {
+    if status == StatusCode::OK {
         return output::print("ready\n");
     }
-    let cause = if body.trim().is_empty() { head.lines().next().unwrap_or_default() } else { body };
+    let cause = if body.trim().is_empty() { status.to_string() } else { body };
     Err(Failure::new(Exit::Unhealthy, format!("not ready: {}", cause.trim().replace('\n', "; "))))
 }
 
-/// Sends a single HTTP/1.0 request, which does not justify an HTTP client dependency.
-async fn get_ready(address: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    let request = format!("GET /readyz?verbose HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = Vec::new();
-    stream.take(READY_RESPONSE_BYTES_MAX).read_to_end(&mut response).await?;
-    Ok(String::from_utf8_lossy(&response).into_owned())
+async fn get_ready(address: &str) -> Result<(StatusCode, String), Error> {
+    let socket = TcpStream::connect(address).await.map_err(Error::connection)?;
+    let mut connection = Connection::open(socket, None).await?;
+    let request = Request::get("/readyz?verbose").header(header::HOST, address).body(Bytes::new());
+    let (head, body) = connection.send(request.map_err(Error::connection)?).await?.into_parts();
+    let body = connection.read(body, READY_RESPONSE_BYTES_MAX).await?;
+    Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
 }
 
 pub(crate) async fn transfer_leader(

@@ -1,20 +1,14 @@
 //! HTTP requests that the broker sends, bounded in time and size.
-//!
-//! Redirects are not followed: they would let a server send the broker to any address.
 
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_transport::http1::Connection;
 use http::request::Builder;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsConnector, rustls};
+use tokio_rustls::TlsConnector;
 
 use super::proxy::Proxy;
 use super::tls::{TlsFileError, connector_trusting};
@@ -50,11 +44,6 @@ impl From<String> for FetchError {
         Self { why, status: None, retry_after: None }
     }
 }
-
-/// A connection, encrypted or not.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl Fetcher {
     /// Creates a client that trusts the CAs in the file `ca_file`, or else the system's. `key`
@@ -114,15 +103,13 @@ impl Fetcher {
     }
 
     /// Opens a connection. `host` is written as in a URL, so an IPv6 address has brackets.
-    async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn Stream>, String> {
+    async fn connect(&self, host: &str, port: u16) -> Result<Connection, String> {
         let name = strip_brackets(host);
         let stream = match self.proxy.as_ref().filter(|proxy| proxy.applies_to(name, port)) {
             Some(proxy) => proxy.connect(&format!("{host}:{port}")).await?,
             None => TcpStream::connect((name, port)).await.map_err(error_text)?,
         };
-        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
-        let name = ServerName::try_from(name.to_owned()).map_err(error_text)?;
-        Ok(Box::new(tls.connect(name, stream).await.map_err(error_text)?))
+        Connection::open(stream, self.tls.as_ref().map(|tls| (tls, name))).await.map_err(error_text)
     }
 
     async fn exchange(
@@ -136,33 +123,26 @@ impl Fetcher {
         let authority = uri.authority().filter(|_| uri.scheme_str() == Some(scheme));
         let authority = authority.ok_or_else(|| format!("is not an {scheme}:// URL"))?;
         let host_and_port = authority.as_str().rsplit('@').next().unwrap_or_default();
-        let stream = self.connect(authority.host(), authority.port_u16().unwrap_or(port)).await?;
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(error_text)?;
+        let mut connection =
+            self.connect(authority.host(), authority.port_u16().unwrap_or(port)).await?;
         let request = request
             .uri(uri.path_and_query().map_or("/", |it| it.as_str()))
             .header(header::HOST, host_and_port)
             .header(header::USER_AGENT, USER_AGENT)
             .header(header::ACCEPT, ACCEPT)
-            .body(Full::new(body))
+            .body(body)
             .map_err(error_text)?;
-        let response = async move {
-            let response = sender.send_request(request).await.map_err(error_text)?;
-            if !response.status().is_success() {
-                let seconds = response.headers().get(header::RETRY_AFTER);
-                let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
-                return Err(FetchError {
-                    why: format!("responded with status {}", response.status()),
-                    status: Some(response.status()),
-                    retry_after: seconds.map(Duration::from_secs),
-                });
-            }
-            let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
-            Ok(body.map_err(error_text)?.to_bytes())
-        };
-        // The connection makes progress only while it is polled.
-        let (response, _) = tokio::join!(response, connection);
-        response
+        let response = connection.send(request).await.map_err(error_text)?;
+        if !response.status().is_success() {
+            let seconds = response.headers().get(header::RETRY_AFTER);
+            let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
+            return Err(FetchError {
+                why: format!("responded with status {}", response.status()),
+                status: Some(response.status()),
+                retry_after: seconds.map(Duration::from_secs),
+            });
+        }
+        Ok(connection.read(response.into_body(), BYTES_MAX).await.map_err(error_text)?)
     }
 }
 

@@ -2,14 +2,12 @@
 
 use std::net::IpAddr;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use http::Uri;
-use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::fetch::{USER_AGENT, strip_brackets};
+use super::url::basic_credentials;
 
 /// The maximum size of the status line and headers in the response to CONNECT.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -75,10 +73,7 @@ impl Proxy {
         }
         let (authorization, address) = match rest.rsplit_once('@') {
             Some((credentials, address)) => {
-                let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
-                let pair: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
-                let pair = BASE64_STANDARD.encode(pair);
-                (format!("Proxy-Authorization: Basic {pair}\r\n"), address)
+                (format!("Proxy-Authorization: {}\r\n", basic_credentials(credentials)), address)
             }
             None => (String::new(), rest),
         };
@@ -126,6 +121,8 @@ fn is_in_network(address: IpAddr, network: IpAddr, bits: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine;
+    use base64::prelude::BASE64_STANDARD;
     use tokio::net::TcpListener;
 
     use super::*;

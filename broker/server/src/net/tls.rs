@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::pem;
+use highwater_transport::http1::tls_connector;
 use parking_lot::{Mutex, RwLock};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -131,11 +132,7 @@ pub(super) fn connector_trusting(
         let why = "is required: this machine has no system CA certificates (ca-certificates)";
         return Err(TlsFileError { key, why: why.to_owned() });
     }
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| TlsFileError { key, why: error.to_string() })?;
-    let config = config.with_root_certificates(roots).with_no_client_auth();
-    Ok(TlsConnector::from(Arc::new(config)))
+    tls_connector(roots).map_err(|error| TlsFileError { key, why: error.to_string() })
 }
 
 /// The files of one TLS configuration.

@@ -27,14 +27,18 @@ pub(crate) fn split_credentials(url: &str) -> (String, Option<HeaderValue>) {
     let split = || {
         let (scheme, rest) = url.split_once("://")?;
         let at = rest.split(['/', '?', '#']).next()?.rfind('@')?;
-        let (user, password) = rest[..at].split_once(':').unwrap_or((&rest[..at], ""));
-        let pair: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
-        let header = format!("Basic {}", BASE64_STANDARD.encode(pair));
-        let mut header = HeaderValue::try_from(header).ok()?;
+        let mut header = HeaderValue::try_from(basic_credentials(&rest[..at])).ok()?;
         header.set_sensitive(true);
         Some((format!("{scheme}://{}", &rest[at + 1..]), Some(header)))
     };
     split().unwrap_or_else(|| (url.to_owned(), None))
+}
+
+/// Converts a URL's `user:password` to the value of an authorization header.
+pub(super) fn basic_credentials(user_info: &str) -> String {
+    let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
+    let pair: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
+    format!("Basic {}", BASE64_STANDARD.encode(pair))
 }
 
 #[cfg(test)]

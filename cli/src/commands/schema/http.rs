@@ -1,6 +1,4 @@
-//! An HTTP client for the registry that `schema import` reads.
-//!
-//! It sends only GET requests, and follows no redirect: that could send the credentials elsewhere.
+//! Sends GET requests to the registry that `schema import` reads, with retries.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -12,19 +10,14 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures::future::{Fuse, FutureExt, LocalBoxFuture};
 use highwater_client::{bounded, pem};
+use highwater_transport::http1::{self, Connection};
 use http::{HeaderValue, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::RootCertStore;
 
 use crate::args::SchemaImport;
 use crate::failure::{Exit, Failure};
@@ -53,18 +46,6 @@ pub(super) struct Registry {
     authorization: Option<HeaderValue>,
     timeout: Duration,
     idle: RefCell<Vec<Connection>>,
-}
-
-struct Connection {
-    sender: SendRequest<Empty<Bytes>>,
-    /// Moves the connection's data. It is polled only during a request.
-    driver: Fuse<LocalBoxFuture<'static, ()>>,
-}
-
-/// Why a request has no response.
-enum Unanswered {
-    Transient(String),
-    Final(Failure),
 }
 
 impl Registry {
@@ -186,14 +167,19 @@ impl Registry {
                 Ok((status, _))
                     if !is_last && matches!(status.as_u16(), 408 | 429 | 500 | 502..=504) => {}
                 Ok(response) => return Ok(response),
-                Err(Unanswered::Transient(_)) if !is_last => {}
-                Err(Unanswered::Transient(why)) => {
+                Err(http1::Error::Connection(_)) if !is_last => {}
+                Err(http1::Error::Connection(why)) => {
                     return Err(Failure::new(Exit::TimedOut, format!("GET {url}{path}: {why}"))
                         .hint(
                             "check the URL, including its scheme, and that the registry is running",
                         ));
                 }
-                Err(Unanswered::Final(failure)) => return Err(failure.context(url)),
+                Err(error @ http1::Error::Tls(_)) => {
+                    let hint =
+                        "check the URL's scheme and host; for a private CA, pass --source-ca-file";
+                    return Err(Failure::error(error.to_string()).hint(hint).context(url));
+                }
+                Err(error) => return Err(Failure::error(error.to_string()).context(url)),
             }
             tokio::time::sleep(BACKOFF_FIRST * 2_u32.pow(attempt - 1)).await;
             attempt += 1;
@@ -204,7 +190,7 @@ impl Registry {
         &self,
         idle: Option<Connection>,
         path: &str,
-    ) -> Result<(StatusCode, Bytes), Unanswered> {
+    ) -> Result<(StatusCode, Bytes), http1::Error> {
         let mut request = Request::get(format!("{}{path}", self.path_prefix))
             .header(header::HOST, &self.authority)
             .header(header::ACCEPT, ACCEPT)
@@ -212,68 +198,22 @@ impl Registry {
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let request = request.body(Empty::new());
-        let request =
-            request.map_err(|error| Unanswered::Final(Failure::error(error.to_string())))?;
-        let Connection { mut sender, mut driver } = match idle {
+        let request = request.body(Bytes::new()).map_err(http1::Error::connection)?;
+        let mut connection = match idle {
             Some(connection) => connection,
-            None => self.connect().await?,
-        };
-        let response = async {
-            sender.ready().await.map_err(transient)?;
-            let response = sender.send_request(request).await.map_err(transient)?;
-            let status = response.status();
-            match Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await {
-                Ok(body) => Ok((status, body.to_bytes())),
-                Err(error) if error.is::<LengthLimitError>() => {
-                    let message = format!("the response exceeds {} MiB", RESPONSE_BYTES_MAX >> 20);
-                    Err(Unanswered::Final(Failure::error(message)))
-                }
-                Err(error) => Err(transient(error)),
+            None => {
+                let socket = TcpStream::connect((&*self.host, self.port)).await;
+                let tls = self.tls.as_ref().map(|tls| (tls, &*self.host));
+                Connection::open(socket.map_err(http1::Error::connection)?, tls).await?
             }
         };
-        // The response can still be completed, or fail, after the connection has closed.
-        let driving = (&mut driver).then(|()| std::future::pending());
-        let response = tokio::select! {
-            response = response => response?,
-            never = driving => never,
-        };
-        if !sender.is_closed() {
-            self.idle.borrow_mut().push(Connection { sender, driver });
+        let (head, body) = connection.send(request).await?.into_parts();
+        let body = connection.read(body, RESPONSE_BYTES_MAX).await?;
+        if !connection.is_closed() {
+            self.idle.borrow_mut().push(connection);
         }
-        Ok(response)
+        Ok((head.status, body))
     }
-
-    async fn connect(&self) -> Result<Connection, Unanswered> {
-        let stream = TcpStream::connect((&*self.host, self.port)).await.map_err(transient)?;
-        stream.set_nodelay(true).map_err(transient)?;
-        let Some(tls) = &self.tls else { return handshake(stream).await };
-        let failed = |why: String| {
-            let hint = "check the URL's scheme and host; for a private CA, pass --source-ca-file";
-            Unanswered::Final(Failure::error(format!("TLS failed: {why}")).hint(hint))
-        };
-        let name = ServerName::try_from(self.host.clone()).map_err(|it| failed(it.to_string()))?;
-        match tls.connect(name, stream).await {
-            Ok(stream) => handshake(stream).await,
-            Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-                Err(failed(error.to_string()))
-            }
-            Err(error) => Err(transient(error)),
-        }
-    }
-}
-
-async fn handshake(
-    stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
-) -> Result<Connection, Unanswered> {
-    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(transient)?;
-    // The connection's error also fails the request, which reports it.
-    let driver = async move { drop(connection.await) };
-    Ok(Connection { sender, driver: driver.boxed_local().fuse() })
-}
-
-fn transient(error: impl ToString) -> Unanswered {
-    Unanswered::Transient(error.to_string())
 }
 
 fn authorization(arguments: &SchemaImport) -> Result<Option<HeaderValue>, Failure> {
@@ -309,8 +249,6 @@ fn connector(ca_file: Option<&Path>) -> Result<TlsConnector, Failure> {
         return Err(Failure::error("this machine has no system CA certificates")
             .hint("pass the registry's CA with --source-ca-file"));
     }
-    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| Failure::error(format!("cannot set up TLS: {error}")))?;
-    Ok(TlsConnector::from(Arc::new(config.with_root_certificates(roots).with_no_client_auth())))
+    http1::tls_connector(Arc::new(roots))
+        .map_err(|error| Failure::error(format!("cannot set up TLS: {error}")))
 }

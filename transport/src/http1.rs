@@ -1,0 +1,118 @@
+//! An HTTP/1.1 client connection, with or without TLS.
+//!
+//! It spawns no task, and has no timeout of its own. It follows no redirect, which could send the
+//! caller and its credentials to any address.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, Fuse, FutureExt};
+use http::{Request, Response};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, crypto};
+
+/// Why a request has no response.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The server does not speak TLS, or its certificate is not trusted.
+    #[error("TLS failed: {0}")]
+    Tls(String),
+    /// The response's body has more than this number of bytes.
+    #[error("the response exceeds {0} bytes")]
+    TooLarge(usize),
+    /// The connection failed. Another attempt may succeed.
+    #[error("{0}")]
+    Connection(String),
+}
+
+impl Error {
+    /// Returns the error of a failed connection.
+    pub fn connection(cause: impl ToString) -> Self {
+        Self::Connection(cause.to_string())
+    }
+}
+
+/// Returns a connector that trusts these CAs.
+pub fn tls_connector(roots: Arc<RootCertStore>) -> Result<TlsConnector, rustls::Error> {
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()?;
+    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into())
+}
+
+/// A socket, encrypted or not.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// A connection that carries one request at a time.
+pub struct Connection {
+    sender: SendRequest<Full<Bytes>>,
+    /// Moves the connection's data. It is polled only during a request.
+    driver: Fuse<BoxFuture<'static, ()>>,
+}
+
+impl Connection {
+    /// Starts HTTP on a socket. `tls` includes the host that the certificate must be valid for.
+    pub async fn open(
+        socket: TcpStream,
+        tls: Option<(&TlsConnector, &str)>,
+    ) -> Result<Self, Error> {
+        socket.set_nodelay(true).map_err(Error::connection)?;
+        let stream: Box<dyn Stream> = match tls {
+            None => Box::new(socket),
+            Some((connector, host)) => {
+                let name = ServerName::try_from(host.to_owned());
+                let name = name.map_err(|error| Error::Tls(error.to_string()))?;
+                let stream = connector.connect(name, socket).await;
+                Box::new(stream.map_err(|error| match error.kind() {
+                    io::ErrorKind::InvalidData => Error::Tls(error.to_string()),
+                    _ => Error::connection(error),
+                })?)
+            }
+        };
+        let (sender, driver) = handshake(TokioIo::new(stream)).await.map_err(Error::connection)?;
+        // The driver's error also fails the request, which reports it.
+        Ok(Self { sender, driver: driver.map(drop).boxed().fuse() })
+    }
+
+    /// Sends a request, and returns once the response's headers have arrived.
+    pub async fn send(&mut self, request: Request<Bytes>) -> Result<Response<Incoming>, Error> {
+        let response = async {
+            self.sender.ready().await?;
+            self.sender.send_request(request.map(Full::new)).await
+        };
+        drive(&mut self.driver, response).await.map_err(Error::connection)
+    }
+
+    /// Reads the body of the last response.
+    pub async fn read(&mut self, body: Incoming, bytes_max: usize) -> Result<Bytes, Error> {
+        match drive(&mut self.driver, Limited::new(body, bytes_max).collect()).await {
+            Ok(body) => Ok(body.to_bytes()),
+            Err(error) if error.is::<LengthLimitError>() => Err(Error::TooLarge(bytes_max)),
+            Err(error) => Err(Error::connection(error)),
+        }
+    }
+
+    /// Whether the connection can carry no further request.
+    pub fn is_closed(&self) -> bool {
+        self.sender.is_closed()
+    }
+}
+
+/// Polls `driver` until `work` is done, which can be after the connection has closed.
+async fn drive<T>(driver: &mut Fuse<BoxFuture<'static, ()>>, work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    std::future::poll_fn(|context| {
+        _ = driver.poll_unpin(context);
+        work.as_mut().poll(context)
+    })
+    .await
+}

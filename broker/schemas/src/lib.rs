@@ -21,6 +21,8 @@ pub mod limits;
 #[cfg(feature = "formats")]
 mod protobuf;
 mod subject;
+#[doc(hidden)]
+pub mod versions;
 
 use std::fmt;
 

@@ -1,11 +1,12 @@
 //! A copy of all or part of a registry, in which schemas can be parsed and compared.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use highwater_client::schema::{
     Compatibility, Definition, Reference, SchemaType, SchemaVersion, Settings, SettingsChange,
     UsedIds,
 };
+use highwater_schemas::versions::{OVERFLOW_START, collect_imports, conflicts};
 use highwater_schemas::{Import, Schema};
 use serde_json::{Map, Value};
 
@@ -15,8 +16,6 @@ pub(crate) const REGISTRY: &str = "";
 /// The IDs that a registry skips when it is rebuilt from a backup or an export. The original may
 /// have assigned them later, and clients cache them.
 const IDS_SKIPPED_AFTER_COPY: i32 = 100_000;
-/// Brokers continue above this ID once they have used the highest (ADR 64).
-const OVERFLOW_START: i32 = 1 << 30;
 
 /// Raises `ids` above those that a registry with these counters has assigned, or assigns next.
 pub(crate) fn skip_later_ids(ids: &mut UsedIds, highest: i32, overflow: i32) {
@@ -113,45 +112,6 @@ impl Snapshot {
         depths
     }
 
-    /// Returns the versions that a definition uses, directly or indirectly, each with the name by
-    /// which it is imported and after those that it uses itself.
-    ///
-    /// A name stands for one schema, and the definition's own references decide. This must match
-    /// the broker's `Imports::collect`, which also enforces limits and reports ambiguous names.
-    pub(crate) fn imports<'a>(
-        &'a self,
-        definition: &'a Definition,
-    ) -> Result<Vec<(&'a str, &'a SchemaVersion)>, String> {
-        enum Step<'a> {
-            Visit(&'a Reference),
-            Emit(&'a str, &'a SchemaVersion),
-        }
-        let visit_all = |it: &'a Definition| it.references.iter().rev().map(Step::Visit);
-        let direct: HashMap<&str, &Reference> =
-            definition.references.iter().map(|it| (&*it.name, it)).collect();
-        let mut steps: Vec<_> = visit_all(definition).collect();
-        let (mut imports, mut names) = (Vec::new(), HashSet::new());
-        while let Some(step) = steps.pop() {
-            match step {
-                Step::Emit(name, version) => imports.push((name, version)),
-                Step::Visit(reference) if names.insert(&reference.name) => {
-                    let reference = direct.get(&*reference.name).copied().unwrap_or(reference);
-                    let version = self.versions.get(&slot_of(reference)).ok_or_else(|| {
-                        let Reference { subject, version, .. } = reference;
-                        format!(
-                            "it refers to version {version} of '{subject}', which is missing, or \
-                             which the user has no permission to read"
-                        )
-                    })?;
-                    steps.push(Step::Emit(&reference.name, version));
-                    steps.extend(visit_all(&version.definition));
-                }
-                Step::Visit(_) => {}
-            }
-        }
-        Ok(imports)
-    }
-
     /// Parses a definition whose references are in this snapshot.
     pub(crate) fn parse(&self, definition: &Definition) -> Result<Schema, String> {
         let schema_type = match definition.schema_type {
@@ -160,9 +120,16 @@ impl Snapshot {
             SchemaType::Json => highwater_schemas::SchemaType::Json,
             other => return Err(format!("this broker-cli cannot parse {other} schemas")),
         };
-        let imports = self.imports(definition)?.into_iter();
-        let imports: Vec<_> =
-            imports.map(|(name, it)| Import { name, text: &it.definition.text }).collect();
+        let load = |it: &Reference| match self.versions.get(&slot_of(it)) {
+            Some(found) => Ok((&found.definition.text, found.definition.references.clone())),
+            None => Err(format!(
+                "it refers to version {} of '{}', which is missing, or which the user has no \
+                 permission to read",
+                it.version, it.subject
+            )),
+        };
+        let imports = collect_imports(&definition.references, |it| &it.name, load, |_, _| ())?;
+        let imports: Vec<_> = imports.iter().map(|(name, text)| Import { name, text }).collect();
         Schema::parse(schema_type, &definition.text, &imports).map_err(|error| error.to_string())
     }
 
@@ -186,21 +153,7 @@ impl Snapshot {
         let earlier = self.versions_of(subject).rev();
         for old in earlier.filter(|it| !it.is_deleted && it.version < number).take(count) {
             let (number, old) = (old.version, self.parse(&old.definition)?);
-            let mut reasons = Vec::new();
-            if is_backward {
-                reasons.extend(new.incompatibilities(&old).iter().map(|reason| {
-                    format!(
-                        "the new schema (reader) cannot read version {number} (writer): {reason}"
-                    )
-                }));
-            }
-            if is_forward {
-                reasons.extend(old.incompatibilities(new).iter().map(|reason| {
-                    format!(
-                        "version {number} (reader) cannot read the new schema (writer): {reason}"
-                    )
-                }));
-            }
+            let reasons = conflicts(new, &old, number, is_backward, is_forward);
             if !reasons.is_empty() {
                 return Ok(reasons);
             }

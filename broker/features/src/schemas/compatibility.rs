@@ -3,6 +3,7 @@
 use highwater_proto::schema::SchemaKey;
 use highwater_proto::v1::{CompatibilityLevel as Level, SchemaMode};
 use highwater_schemas::Schema;
+use highwater_schemas::versions::conflicts;
 use parking_lot::RwLock;
 
 use super::digest::Digest;
@@ -72,21 +73,7 @@ impl Comparison {
             let why = format!("version {number} was deleted during the compatibility check");
             let old = parsed.get(registry, SchemaKey::Id(*id))?;
             let old = old.ok_or(BrokerError::NotReady { why })?;
-            let mut messages = Vec::new();
-            if is_backward {
-                messages.extend(new.incompatibilities(&old).iter().map(|reason| {
-                    format!(
-                        "the new schema (reader) cannot read version {number} (writer): {reason}"
-                    )
-                }));
-            }
-            if is_forward {
-                messages.extend(old.incompatibilities(new).iter().map(|reason| {
-                    format!(
-                        "version {number} (reader) cannot read the new schema (writer): {reason}"
-                    )
-                }));
-            }
+            let messages = conflicts(new, &old, *number, is_backward, is_forward);
             if !messages.is_empty() {
                 return Ok(messages);
             }

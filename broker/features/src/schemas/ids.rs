@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use highwater_proto::internal::{StoredHighestSchemaId, StoredSchema};
 use highwater_proto::schema::{Guid, REMOVED_PER_MESSAGE_MAX};
 use highwater_proto::v1;
+use highwater_schemas::versions::OVERFLOW_START;
 
 use super::errors::not_permitted;
 use super::records::Change;
@@ -14,9 +15,6 @@ use crate::error::BrokerError;
 
 /// The IDs that are skipped after a recovery, whose lost records may have assigned them.
 const IDS_SKIPPED_AFTER_RECOVERY: i32 = 100_000;
-/// Where IDs continue once an import has taken the highest. The free IDs among the low ones are not
-/// safe: they were skipped because events may carry them.
-const OVERFLOW_START: i32 = 1 << 30;
 
 /// Returns the ID for a new schema, and the counters afterwards.
 pub(super) fn next_id(

@@ -7,6 +7,7 @@ use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
 use highwater_proto::typed::excerpt;
 use highwater_proto::v1::{self, SchemaDefinition, SchemaReference};
 use highwater_schemas::limits::{IMPORTED_BYTES_MAX, IMPORTS_MAX};
+use highwater_schemas::versions::collect_imports;
 use highwater_schemas::{Import, Schema, SchemaType};
 use parking_lot::{Mutex, RwLock};
 
@@ -36,48 +37,27 @@ impl Imports {
         registry: &Registry,
         definition: &SchemaDefinition,
     ) -> Result<Self, BrokerError> {
-        enum Step {
-            Visit(SchemaReference),
-            Emit(String, String),
-        }
-        let visit_all = |all: Vec<SchemaReference>| all.into_iter().rev().map(Step::Visit);
-        let mut steps: Vec<Step> = visit_all(definition.references.clone()).collect();
-        // A name stands for one schema, which is the one that the root names if it names any.
-        let direct: HashMap<&str, &SchemaReference> =
-            definition.references.iter().map(|it| (it.name.as_str(), it)).collect();
         let id_of =
             |it: &SchemaReference| registry.version(&it.subject, it.version).map(|it| it.id);
-        let mut visited: HashMap<String, SchemaReference> = HashMap::new();
-        let (mut imports, mut bytes) = (Self { schemas: Vec::new(), ambiguity: None }, 0);
-        while let Some(step) = steps.pop() {
-            let reference = match step {
-                Step::Visit(it) => {
-                    direct.get(&*it.name).map(|&direct| direct.clone()).unwrap_or(it)
-                }
-                Step::Emit(name, text) => {
-                    imports.schemas.push((name, text));
-                    continue;
-                }
-            };
-            if let Some(first) = visited.get(&reference.name) {
-                if id_of(first) != id_of(&reference) {
-                    imports.ambiguity.get_or_insert_with(|| describe_ambiguity(first, &reference));
-                }
-                continue;
-            }
-            let imported = referenced(registry, &reference, definition.r#type())?;
-            bytes += imported.text.len();
-            if visited.len() == IMPORTS_MAX || bytes > IMPORTED_BYTES_MAX {
+        let (mut count, mut bytes, mut ambiguity) = (0, 0, None);
+        let load = |reference: &SchemaReference| {
+            let imported = referenced(registry, reference, definition.r#type())?;
+            (count, bytes) = (count + 1, bytes + imported.text.len());
+            if count > IMPORTS_MAX || bytes > IMPORTED_BYTES_MAX {
                 return Err(SchemaErrorKind::TooLarge.error(format!(
                     "a schema may depend on at most {IMPORTS_MAX} schemas, of \
                      {IMPORTED_BYTES_MAX} bytes together"
                 )));
             }
-            steps.push(Step::Emit(reference.name.clone(), imported.text));
-            steps.extend(visit_all(imported.references));
-            visited.insert(reference.name.clone(), reference);
-        }
-        Ok(imports)
+            Ok((imported.text, imported.references))
+        };
+        let on_repeat = |first: &SchemaReference, later: &SchemaReference| {
+            if id_of(first) != id_of(later) {
+                ambiguity.get_or_insert_with(|| describe_ambiguity(first, later));
+            }
+        };
+        let schemas = collect_imports(&definition.references, |it| &it.name, load, on_repeat)?;
+        Ok(Self { schemas, ambiguity })
     }
 
     pub(super) fn parse(&self, definition: &SchemaDefinition) -> Result<Schema, BrokerError> {

@@ -55,24 +55,28 @@ impl Node {
         *self.inner.stopping.borrow()
     }
 
-    /// Returns this node's problems, apart from those of its replicas.
-    pub(super) fn own_problems(&self) -> Vec<String> {
+    /// Returns why this node is not ready for clients.
+    fn readiness_problems(&self) -> impl Iterator<Item = String> {
         let is_starting = !self.is_caught_up() || self.replicas_behind() != Some(0);
-        let checks = [
-            (
-                self.is_disk_full(),
-                "its disk is full: publishing to it is refused until space is freed",
-            ),
-            (self.is_stopping(), "it is shutting down"),
-            (is_starting, "it is not ready yet: it is catching up with the other nodes"),
+        let problems = [
+            self.is_stopping().then_some("it is shutting down"),
+            is_starting.then_some("it is not ready yet: it is catching up with the other nodes"),
         ];
-        let problems = checks.into_iter().filter(|(applies, _)| *applies);
+        problems.into_iter().flatten().map(str::to_owned).chain(self.unconfirmed_reason())
+    }
+
+    /// Whether clients could not use a partition that this node leads. A load balancer does not
+    /// route to a node that is not ready, even if some of its replicas are in sync.
+    pub(crate) fn declines_leadership(&self) -> bool {
+        self.readiness_problems().next().is_some() || self.engine().is_disk_nearly_full()
+    }
+
+    /// Returns this node's problems, apart from those of its replicas.
+    pub(crate) fn own_problems(&self) -> Vec<String> {
+        let disk = "its disk is full: publishing to it is refused until space is freed";
+        let disk = self.is_disk_full().then(|| disk.to_owned());
         let clock = self.inner.cluster_clock.problem().map(|problem| problem.to_string());
-        problems
-            .map(|(_, text)| text.into())
-            .chain(self.unconfirmed_reason())
-            .chain(clock)
-            .collect()
+        disk.into_iter().chain(self.readiness_problems()).chain(clock).collect()
     }
 
     /// Returns the problems of each node that responds.

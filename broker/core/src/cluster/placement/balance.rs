@@ -126,16 +126,6 @@ impl Node {
         }
     }
 
-    /// Whether clients could not use a partition that this node leads. A load balancer does not
-    /// route to a node that is not ready, even if some of its replicas are in sync.
-    pub(crate) fn declines_leadership(&self) -> bool {
-        self.is_stopping()
-            || !self.is_caught_up()
-            || self.replicas_behind() != Some(0)
-            || self.unconfirmed_reason().is_some()
-            || self.engine().is_disk_nearly_full()
-    }
-
     /// Hands over this node's leaderships whenever its disk is full, until the node stops.
     pub(crate) async fn full_disk_loop(self) {
         let work = async {

@@ -8,9 +8,9 @@ use highwater_proto::permission::{KIND_MAX_HEADER, ResourceType};
 use highwater_proto::{quota_mask, v1};
 use tonic::metadata::AsciiMetadataValue;
 
-use crate::admin::{Admin, RetryMode};
-use crate::connections::{access_service, client_quota_service};
+use crate::admin::Admin;
 use crate::error::AdminError;
+use crate::unary::{CallOptions, RetryMode};
 
 /// Whether the cluster enforces authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -190,11 +190,7 @@ impl Admin {
     /// Returns the authorization mode and the principal that this client is authenticated as.
     pub async fn auth(&self) -> Result<(Auth, String), AdminError> {
         let request = v1::GetAuthRequest {};
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                access_service(channel).get_auth(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         let auth = match response.state() {
             v1::AuthState::On => Auth::On,
             v1::AuthState::Observe => Auth::Observe,
@@ -211,8 +207,7 @@ impl Admin {
             Auth::On => v1::AuthState::On,
         };
         let request = v1::SetAuthRequest { state: state.into() };
-        let call = async |channel, request| access_service(channel).set_auth(request).await;
-        self.call(RetryMode::Always, request, call).await.map(drop)
+        self.call(RetryMode::Always, request).await.map(drop)
     }
 
     /// Adds a user. Fails if the user already exists.
@@ -243,25 +238,21 @@ impl Admin {
             rights: rights.iter().map(|right| right.0.clone()).collect(),
             is_new,
         };
-        let call = async |channel, request| access_service(channel).put_user(request).await;
-        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
+        self.call(RetryMode::IfNotApplied, request).await.map(drop)
     }
 
     /// Removes a user, including their keys and permissions.
     pub async fn remove_user(&self, name: &str) -> Result<(), AdminError> {
         let request = v1::RemoveUserRequest { name: name.to_owned() };
-        let call = async |channel, request| access_service(channel).remove_user(request).await;
-        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
+        self.call(RetryMode::IfNotApplied, request).await.map(drop)
     }
 
     /// Lists every user with their keys and permissions. Secrets are not included.
     pub async fn users(&self) -> Result<Vec<User>, AdminError> {
         let request = v1::ListUsersRequest {};
-        let call = async |channel, mut request: tonic::Request<_>| {
-            request.metadata_mut().insert(KIND_MAX_HEADER, i32::from(ResourceType::MAX).into());
-            access_service(channel).list_users(request).await
-        };
-        let response = self.call(RetryMode::Always, request, call).await?;
+        let header = Some((KIND_MAX_HEADER, i32::from(ResourceType::MAX).into()));
+        let options = CallOptions { header, ..CallOptions::default() };
+        let response = self.call_with(options, request).await?.into_inner();
         let key = |key: v1::ApiKey| ApiKey {
             id: key.id,
             created_at_ms: key.created_at_ms,
@@ -296,10 +287,9 @@ impl Admin {
     ) -> Result<(), AdminError> {
         let right = Some(right.0.clone());
         let request = v1::ChangeRightRequest { user: user.to_owned(), right, is_withdrawn };
-        let call = async |channel, request| access_service(channel).change_right(request).await;
         // Not idempotent: a retried grant could undo a concurrent withdrawal, and a retried
         // withdrawal would fail because the rule is gone.
-        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
+        self.call(RetryMode::IfNotApplied, request).await.map(drop)
     }
 
     /// Creates an API key for a user. It expires after `lifetime`, if one is given.
@@ -311,17 +301,14 @@ impl Admin {
         let lifetime = lifetime.unwrap_or_default().as_millis();
         let lifetime_ms = i64::try_from(lifetime).unwrap_or(i64::MAX);
         let request = v1::CreateKeyRequest { user: user.to_owned(), lifetime_ms };
-        let call = async |channel, request| access_service(channel).create_key(request).await;
-        let v1::CreateKeyResponse { id, key } =
-            self.call(RetryMode::IfNotApplied, request, call).await?;
+        let v1::CreateKeyResponse { id, key } = self.call(RetryMode::IfNotApplied, request).await?;
         Ok(NewApiKey { id, key })
     }
 
     /// Revokes an API key.
     pub async fn revoke_key(&self, user: &str, id: &str) -> Result<(), AdminError> {
         let request = v1::RevokeKeyRequest { user: user.to_owned(), id: id.to_owned() };
-        let call = async |channel, request| access_service(channel).revoke_key(request).await;
-        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
+        self.call(RetryMode::IfNotApplied, request).await.map(drop)
     }
 
     /// Replaces the quota of a user or a client ID.
@@ -350,35 +337,27 @@ impl Admin {
             requests_per_s: quota.requests_per_s.unwrap_or_default(),
             connections: quota.connections.unwrap_or_default(),
         });
+        let header = mask.map(|mask| (quota_mask::HEADER, mask));
+        let options = CallOptions { header, ..CallOptions::default() };
         let Some(client_id) = client_id else {
-            let call = async move |channel, request| {
-                access_service(channel).set_quota(with_mask(request, mask.clone())).await
-            };
             let request = v1::SetQuotaRequest { quota };
-            return self.call(RetryMode::Always, request, call).await.map(drop);
-        };
-        let call = async move |channel, request| {
-            client_quota_service(channel).set_client_quota(with_mask(request, mask.clone())).await
+            return self.call_with(options, request).await.map(drop);
         };
         let quota = Some(v1::ClientQuota { client_id, quota });
-        self.call(RetryMode::Always, v1::SetClientQuotaRequest { quota }, call).await.map(drop)
+        self.call_with(options, v1::SetClientQuotaRequest { quota }).await.map(drop)
     }
 
     /// Lists every quota without a client ID, sorted by user.
     pub async fn quotas(&self) -> Result<Vec<Quota>, AdminError> {
         let request = v1::ListQuotasRequest {};
-        let call = async |channel, request| access_service(channel).list_quotas(request).await;
-        let response = self.call(RetryMode::Always, request, call).await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(response.quotas.into_iter().map(|wire| Quota::from_wire(wire, None)).collect())
     }
 
     /// Lists every quota with a client ID, sorted by user and client ID.
     pub async fn client_quotas(&self) -> Result<Vec<Quota>, AdminError> {
         let request = v1::ListClientQuotasRequest {};
-        let call = async |channel, request| {
-            client_quota_service(channel).list_client_quotas(request).await
-        };
-        let response = self.call(RetryMode::Always, request, call).await?;
+        let response = self.call(RetryMode::Always, request).await?;
         let quota = |wire: v1::ClientQuota| {
             Quota::from_wire(wire.quota.unwrap_or_default(), Some(wire.client_id))
         };
@@ -394,21 +373,9 @@ impl Admin {
     ) -> Result<Explanation, AdminError> {
         let (user, right) = (user.unwrap_or_default().to_owned(), Some(right.0.clone()));
         let request = v1::ExplainRequest { user, right };
-        let call = async |channel, request| access_service(channel).explain(request).await;
-        let v1::ExplainResponse { is_allowed, why } =
-            self.call(RetryMode::Always, request, call).await?;
+        let v1::ExplainResponse { is_allowed, why } = self.call(RetryMode::Always, request).await?;
         Ok(Explanation { is_allowed, why })
     }
-}
-
-fn with_mask<T>(
-    mut request: tonic::Request<T>,
-    mask: Option<AsciiMetadataValue>,
-) -> tonic::Request<T> {
-    if let Some(mask) = mask {
-        request.metadata_mut().insert(quota_mask::HEADER, mask);
-    }
-    request
 }
 
 #[cfg(test)]

@@ -11,9 +11,9 @@ use highwater_proto::v1;
 use tonic::Code;
 
 use crate::access::Right;
-use crate::admin::{Admin, RetryMode};
-use crate::connections::acl_service;
+use crate::admin::Admin;
 use crate::error::{AdminError, Refusal};
+use crate::unary::RetryMode;
 
 /// Matches every host. As a literal resource name, it matches every resource.
 const WILDCARD: &str = "*";
@@ -349,8 +349,7 @@ impl Right {
 impl Admin {
     /// Lists every rule, sorted by principal and resource.
     pub async fn acls(&self) -> Result<Vec<Acl>, AdminError> {
-        let call = async |channel, request| acl_service(channel).list_acls(request).await;
-        let response = self.call(RetryMode::Always, v1::ListAclsRequest {}, call).await?;
+        let response = self.call(RetryMode::Always, v1::ListAclsRequest {}).await?;
         let acls = response.acls.into_iter().map(Acl::from_wire);
         let mut acls = acls.collect::<Result<Vec<_>, _>>()?;
         acls.sort();
@@ -360,15 +359,13 @@ impl Admin {
     /// Adds these rules atomically. A rule that already exists is not an error.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), AdminError> {
         let request = v1::CreateAclsRequest { acls: acls.iter().map(Acl::to_wire).collect() };
-        let call = async |channel, request| acl_service(channel).create_acls(request).await;
-        self.call(RetryMode::Always, request, call).await.map(drop)
+        self.call(RetryMode::Always, request).await.map(drop)
     }
 
     /// Removes these rules atomically. A rule that does not exist is not an error.
     pub async fn delete_acls(&self, acls: &[Acl]) -> Result<(), AdminError> {
         let request = v1::DeleteAclsRequest { acls: acls.iter().map(Acl::to_wire).collect() };
-        let call = async |channel, request| acl_service(channel).delete_acls(request).await;
-        self.call(RetryMode::Always, request, call).await.map(drop)
+        self.call(RetryMode::Always, request).await.map(drop)
     }
 
     /// Evaluates the rules as if authorization were on. Returns one decision for each check.
@@ -376,9 +373,7 @@ impl Admin {
         let mut decisions = Vec::with_capacity(checks.len());
         for chunk in checks.chunks(CHECKS_MAX) {
             let checks = chunk.iter().map(AclCheck::to_wire).collect();
-            let call = async |channel, request| acl_service(channel).check_acls(request).await;
-            let response =
-                self.call(RetryMode::Always, v1::CheckAclsRequest { checks }, call).await?;
+            let response = self.call(RetryMode::Always, v1::CheckAclsRequest { checks }).await?;
             let (expected, received) = (chunk.len(), response.decisions.len());
             if received != expected {
                 return Err(invalid_response(format!("{received} results for {expected} checks")));

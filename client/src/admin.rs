@@ -11,35 +11,23 @@ use highwater_proto::deletion::{DELETION_KEY, Deletion};
 use highwater_proto::isolation::Isolation;
 use highwater_proto::v1;
 use highwater_proto::v1::topic_service_plan_request::Change;
-use tonic::{Code, Request};
+use tonic::Code;
 
 use crate::client::Client;
 use crate::config::Backoff;
-use crate::connections::{
-    BrokerWait, GuardedChannel, cluster_service, consumer_service, topic_service,
-};
 use crate::error::{AdminError, Refusal, reason};
-use crate::metadata::{NodeOrder, with_timeout};
 use crate::record::Event;
 use crate::types::{
     ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched, NewTopic, NodeDescription,
     RebalancePlan, Start, TopicDescription, TopicListing, TopicOption, TopicPlan, format_numbers,
     required,
 };
+use crate::unary::{CallOptions, RetryMode};
 
 /// The longest that one fetch waits for records.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The time allowed for a fetch's response, in addition to its wait for records.
 const FETCH_GRACE: Duration = Duration::from_secs(5);
-
-/// Whether a call may be retried when its outcome is unknown.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RetryMode {
-    /// The call is read-only or idempotent.
-    Always,
-    /// The call is retried only if it certainly had no effect.
-    IfNotApplied,
-}
 
 /// A handle for administering a cluster, created by [`Client::admin`]. Cheap to clone.
 ///
@@ -74,11 +62,7 @@ impl Admin {
     /// Creates a topic and waits until its partitions have leaders.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<TopicDescription, AdminError> {
         let request = v1::TopicServiceCreateRequest::from(topic);
-        let response = self
-            .call(RetryMode::IfNotApplied, request, async |channel, request| {
-                topic_service(channel).create(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::IfNotApplied, request).await?;
         Ok(required(response.topic, "topic")?.into())
     }
 
@@ -96,11 +80,7 @@ impl Admin {
             partitions: 0,
         };
         // Setting the same values again is idempotent.
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                topic_service(channel).update(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(required(response.topic, "topic")?.into())
     }
 
@@ -117,22 +97,14 @@ impl Admin {
             ..v1::TopicServiceUpdateRequest::default()
         };
         // Idempotent: the request carries the total, not the number to add.
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                topic_service(channel).update(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(required(response.topic, "topic")?.into())
     }
 
     /// Deletes a topic and its data, and returns its id.
     pub async fn delete_topic(&self, name: &str) -> Result<String, AdminError> {
         let request = v1::TopicServiceDeleteRequest { name: name.to_owned() };
-        let response = self
-            .call(RetryMode::IfNotApplied, request, async |channel, request| {
-                topic_service(channel).delete(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::IfNotApplied, request).await?;
         Ok(response.id)
     }
 
@@ -143,11 +115,7 @@ impl Admin {
     /// of them are needed.
     pub async fn get_topic(&self, name: &str) -> Result<TopicDescription, AdminError> {
         let request = v1::TopicServiceGetRequest { name: name.to_owned() };
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                topic_service(channel).get(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(required(response.topic, "topic")?.into())
     }
 
@@ -172,11 +140,7 @@ impl Admin {
         include_internal: bool,
     ) -> Result<Vec<TopicListing>, AdminError> {
         let request = v1::TopicServiceListRequest { include_internal };
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                topic_service(channel).list(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(response.topics.into_iter().map(Into::into).collect())
     }
 
@@ -190,11 +154,7 @@ impl Admin {
             Start::Latest => RetryMode::IfNotApplied,
             Start::Earliest | Start::Offset(_) | Start::Timestamp(_) => RetryMode::Always,
         };
-        let response = self
-            .call(retry_mode, request, async |channel, request| {
-                topic_service(channel).trim(request).await
-            })
-            .await?;
+        let response = self.call(retry_mode, request).await?;
         Ok(response.log_start_offset)
     }
 
@@ -236,25 +196,17 @@ impl Admin {
 
     async fn plan(&self, change: Change) -> Result<TopicPlan, AdminError> {
         let request = v1::TopicServicePlanRequest { change: Some(change) };
-        let (topic, deletion) = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                let response = topic_service(channel).plan(request).await?;
-                let deletion = response.metadata().get(DELETION_KEY);
-                let deletion = deletion.and_then(|value| Deletion::parse(value.to_str().ok()?));
-                Ok(response.map(|planned| (planned.topic, deletion)))
-            })
-            .await?;
+        let response = self.call_with(CallOptions::default(), request).await?;
+        let deletion = response.metadata().get(DELETION_KEY);
+        let deletion = deletion.and_then(|value| Deletion::parse(value.to_str().ok()?));
+        let topic = response.into_inner().topic;
         Ok(TopicPlan { topic: required(topic, "topic")?.into(), deletion })
     }
 
     /// Lists every topic configuration key with its default and bounds.
     pub async fn topic_options(&self) -> Result<Vec<TopicOption>, AdminError> {
         let request = v1::TopicServiceListOptionsRequest {};
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                topic_service(channel).list_options(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(response.options.into_iter().map(Into::into).collect())
     }
 
@@ -262,11 +214,7 @@ impl Admin {
     pub async fn cluster_info(&self) -> Result<ClusterInfo, AdminError> {
         let client = Some(self.client.shared.connections.client_info());
         let request = v1::GetClusterRequest { client };
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                cluster_service(channel).get_cluster(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(response.into())
     }
 
@@ -279,11 +227,7 @@ impl Admin {
     /// Returns whether the cluster is healthy, and any problems.
     pub async fn health(&self) -> Result<ClusterHealth, AdminError> {
         let request = v1::GetHealthRequest {};
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                cluster_service(channel).get_health(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(response.into())
     }
 
@@ -293,11 +237,7 @@ impl Admin {
         let client = Some(self.client.shared.connections.client_info());
         let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
         let request = v1::GetMetadataRequest { client, topics };
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                cluster_service(channel).get_metadata(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(response.into())
     }
 
@@ -312,11 +252,7 @@ impl Admin {
         let to_node_id = to_node_id.unwrap_or(0);
         let request =
             v1::TransferLeadershipRequest { topic: topic.to_owned(), partition, to_node_id };
-        let response = self
-            .call(RetryMode::IfNotApplied, request, async |channel, request| {
-                cluster_service(channel).transfer_leadership(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::IfNotApplied, request).await?;
         Ok(response.leader)
     }
 
@@ -338,11 +274,7 @@ impl Admin {
             node_ids: node_ids.to_vec(),
             replace_node_ids: replace_node_ids.to_vec(),
         };
-        self.call(RetryMode::IfNotApplied, request, async |channel, request| {
-            cluster_service(channel).reassign_partition(request).await
-        })
-        .await
-        .map(drop)
+        self.call(RetryMode::IfNotApplied, request).await.map(drop)
     }
 
     /// Allows a node to rejoin once with an empty data directory and rebuild its replicas. If the
@@ -353,22 +285,14 @@ impl Admin {
         let request = v1::AddNodeRequest { node_id };
         // Not idempotent: if the first attempt cancelled a removal, a retry would also allow the
         // node to rejoin with an empty data directory.
-        self.call(RetryMode::IfNotApplied, request, async |channel, request| {
-            cluster_service(channel).add_node(request).await
-        })
-        .await
-        .map(drop)
+        self.call(RetryMode::IfNotApplied, request).await.map(drop)
     }
 
     /// Removes a node, alive or dead, after moving its replicas to other nodes. Returns once the
     /// removal has started.
     pub async fn remove_node(&self, node_id: u64) -> Result<(), AdminError> {
         let request = v1::RemoveNodeRequest { node_id };
-        self.call(RetryMode::Always, request, async |channel, request| {
-            cluster_service(channel).remove_node(request).await
-        })
-        .await
-        .map(drop)
+        self.call(RetryMode::Always, request).await.map(drop)
     }
 
     /// Plans moves that balance replicas and preferred leaders across the nodes, and starts them if
@@ -376,11 +300,7 @@ impl Admin {
     pub async fn rebalance(&self, execute: bool) -> Result<RebalancePlan, AdminError> {
         let request = v1::RebalanceRequest { execute };
         // Safe to retry: partitions that are already moving are skipped.
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                cluster_service(channel).rebalance(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(response.into())
     }
 
@@ -420,18 +340,9 @@ impl Admin {
             from_replica: false,
         };
         let timeout = self.client.shared.config.request_timeout;
-        let timeout = timeout.max(wait_max + FETCH_GRACE);
-        let response = self
-            .call_with_timeout(
-                timeout,
-                RetryMode::Always,
-                request,
-                async move |channel, mut request| {
-                    request.extensions_mut().insert(BrokerWait(wait_max));
-                    consumer_service(channel.with_isolation(isolation)).fetch(request).await
-                },
-            )
-            .await?;
+        let timeout = Some(timeout.max(wait_max + FETCH_GRACE));
+        let options = CallOptions { timeout, isolation, wait_max, ..CallOptions::default() };
+        let response = self.call_with(options, request).await?.into_inner();
         let topic: Arc<str> = Arc::from(topic);
         let event = |record| Event::fetched(&topic, partition, record);
         Ok(Fetched {
@@ -471,100 +382,11 @@ impl Admin {
         }
         Ok(last)
     }
-
-    /// Makes a call within the client's request timeout.
-    pub(crate) async fn call<Req, Resp>(
-        &self,
-        retry_mode: RetryMode,
-        request: Req,
-        call: impl AsyncFn(GuardedChannel, Request<Req>) -> Result<tonic::Response<Resp>, tonic::Status>,
-    ) -> Result<Resp, AdminError>
-    where
-        Req: Clone,
-    {
-        self.call_with_timeout(self.client.shared.config.request_timeout, retry_mode, request, call)
-            .await
-    }
-
-    /// Tries a call on each node in turn, with backoff between rounds, until it succeeds, cannot be
-    /// retried or exceeds `timeout`.
-    pub(crate) async fn call_with_timeout<Req, Resp>(
-        &self,
-        timeout: Duration,
-        retry_mode: RetryMode,
-        request: Req,
-        call: impl AsyncFn(GuardedChannel, Request<Req>) -> Result<tonic::Response<Resp>, tonic::Status>,
-    ) -> Result<Resp, AdminError>
-    where
-        Req: Clone,
-    {
-        let shared = &self.client.shared;
-        let deadline = shared.env.now() + timeout;
-        let mut backoff = Backoff::default();
-        let mut not_ready = None;
-        loop {
-            let mut last_error = None;
-            let candidates = shared.metadata.candidates(NodeOrder::Sticky);
-            let node_count = u32::try_from(candidates.len()).unwrap_or(u32::MAX).max(1);
-            for address in candidates {
-                let remaining = deadline.saturating_duration_since(shared.env.now());
-                // If the call can be retried, limit this attempt so that an unresponsive node
-                // leaves time to try the others.
-                let attempt_timeout = match retry_mode {
-                    RetryMode::Always => remaining / node_count.min(2),
-                    RetryMode::IfNotApplied => remaining,
-                };
-                let mut request = Request::new(request.clone());
-                request.set_timeout(attempt_timeout);
-                let channel = shared.connections.channel(&address).map_err(AdminError::Refused)?;
-                let refusal = match with_timeout(attempt_timeout, call(channel, request)).await {
-                    Ok(response) => {
-                        shared.metadata.record_reachability(&address, true);
-                        return Ok(response);
-                    }
-                    Err(refusal) => refusal,
-                };
-                shared.metadata.record_reachability(&address, refusal.is_broker_response());
-                if !should_retry(&refusal, retry_mode) {
-                    return Err(AdminError::Refused(refusal));
-                }
-                if shared.env.now() >= deadline {
-                    return Err(AdminError::Refused(refusal.explained_by(not_ready)));
-                }
-                if refusal.reason() == reason::NOT_READY {
-                    not_ready = Some(refusal.clone());
-                }
-                last_error = Some(refusal);
-            }
-            let next = backoff.record_failure(&shared.config.retry, &shared.env);
-            if next >= deadline {
-                let refusal =
-                    last_error.unwrap_or_else(|| Refusal::connection("no broker address is known"));
-                return Err(AdminError::Refused(refusal.explained_by(not_ready)));
-            }
-            tokio::time::sleep_until(next).await;
-        }
-    }
-}
-
-fn should_retry(refusal: &Refusal, retry_mode: RetryMode) -> bool {
-    refusal.is_retriable() && (retry_mode == RetryMode::Always || !refusal.may_have_been_written())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn change_with_an_unknown_outcome_is_not_retried() {
-        let unknown = Refusal::connection("broken");
-        let certain = Refusal::local(reason::NOT_READY, Code::Unavailable, "starting");
-        let never = Refusal::local(reason::TOPIC_EXISTS, Code::AlreadyExists, "there");
-        assert!(should_retry(&unknown, RetryMode::Always));
-        assert!(!should_retry(&unknown, RetryMode::IfNotApplied));
-        assert!(should_retry(&certain, RetryMode::IfNotApplied));
-        assert!(!should_retry(&never, RetryMode::Always));
-    }
 
     #[test]
     fn broker_that_was_not_ready_explains_a_later_connection_error() {

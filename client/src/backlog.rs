@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use highwater_proto::isolation::Isolation;
 use highwater_proto::v1;
-use highwater_proto::v1::backlog_service_client::BacklogServiceClient;
 use tonic::Code;
 
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::error::AdminError;
+use crate::unary::CallOptions;
 
 /// The most ranges that a broker accepts in one request.
 const RANGES_PER_REQUEST: usize = 1_000;
@@ -106,10 +106,8 @@ impl Admin {
                 ranges: ranges.iter().map(to_wire).collect(),
                 wants_names,
             };
-            let measured = self.call(RetryMode::Always, request, async move |channel, request| {
-                BacklogServiceClient::new(channel.with_isolation(isolation)).measure(request).await
-            });
-            match measured.await {
+            let options = CallOptions { isolation, ..CallOptions::default() };
+            match self.call_with(options, request).await.map(tonic::Response::into_inner) {
                 Ok(response) if response.backlogs.len() == ranges.len() => {
                     backlogs.extend(response.backlogs.into_iter().map(Backlog::from_wire));
                 }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_proto::v1;
-use highwater_proto::v1::backup_service_client::BackupServiceClient;
 
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::error::AdminError;
 use crate::stored::StoredBatch;
+use crate::unary::RetryMode;
 
 /// How long a request to pause or resume is retried. A pause lasts no longer than this.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -103,9 +103,7 @@ impl Admin {
         coordinator: u32,
     ) -> Result<v1::PauseCommitsResponse, AdminError> {
         let request = v1::PauseCommitsRequest { pause_id, coordinator };
-        let call =
-            async |channel, request| BackupServiceClient::new(channel).pause_commits(request).await;
-        self.call_with_timeout(PAUSE_TIMEOUT, RetryMode::Always, request, call).await
+        self.call_with_timeout(PAUSE_TIMEOUT, request).await
     }
 
     async fn resume_commits(
@@ -114,10 +112,7 @@ impl Admin {
         coordinator: u32,
     ) -> Result<v1::ResumeCommitsResponse, AdminError> {
         let request = v1::ResumeCommitsRequest { pause_id, coordinator };
-        let call = async |channel, request| {
-            BackupServiceClient::new(channel).resume_commits(request).await
-        };
-        self.call_with_timeout(PAUSE_TIMEOUT, RetryMode::Always, request, call).await
+        self.call_with_timeout(PAUSE_TIMEOUT, request).await
     }
 
     /// Returns which transactions are committed in a partition. An empty id matches any topic.
@@ -129,10 +124,7 @@ impl Admin {
     ) -> Result<PartitionCut, AdminError> {
         let (topic, topic_id) = (topic.to_owned(), topic_id.to_owned());
         let request = v1::GetPartitionCutRequest { topic, topic_id, partition };
-        let call = async |channel, request| {
-            BackupServiceClient::new(channel).get_partition_cut(request).await
-        };
-        let mut cut = self.call(RetryMode::Always, request, call).await?;
+        let mut cut = self.call(RetryMode::Always, request).await?;
         cut.uncommitted.sort_unstable_by_key(|it| (it.producer_id, it.start));
         Ok(PartitionCut(cut))
     }
@@ -149,9 +141,6 @@ impl Admin {
             has_schedules,
             has_schemas,
         };
-        let call = async |channel, request| {
-            BackupServiceClient::new(channel).check_capacity(request).await
-        };
-        Ok(self.call(RetryMode::Always, request, call).await?.exceeded_limits)
+        Ok(self.call(RetryMode::Always, request).await?.exceeded_limits)
     }
 }

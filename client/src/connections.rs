@@ -18,20 +18,11 @@ use std::time::Duration;
 
 use highwater_proto::admin_socket::parse_node_address;
 use highwater_proto::v1;
-use highwater_proto::v1::access_service_client::AccessServiceClient;
-use highwater_proto::v1::acl_service_client::AclServiceClient;
 use highwater_proto::v1::ask_service_client::AskServiceClient;
-use highwater_proto::v1::client_quota_service_client::ClientQuotaServiceClient;
 use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
-use highwater_proto::v1::consumer_service_client::ConsumerServiceClient;
 use highwater_proto::v1::group_service_client::GroupServiceClient;
-use highwater_proto::v1::queue_service_client::QueueServiceClient;
 use highwater_proto::v1::registry_service_client::RegistryServiceClient;
-use highwater_proto::v1::schedule_service_client::ScheduleServiceClient;
-use highwater_proto::v1::schema_service_client::SchemaServiceClient;
 use highwater_proto::v1::share_group_service_client::ShareGroupServiceClient;
-use highwater_proto::v1::topic_service_client::TopicServiceClient;
-use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
 use highwater_transport::grpc;
 use parking_lot::Mutex;
 use prost::Message;
@@ -345,16 +336,6 @@ impl Connections {
     }
 }
 
-pub(crate) fn consumer_service(channel: GuardedChannel) -> ConsumerServiceClient<GuardedChannel> {
-    ConsumerServiceClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-pub(crate) fn topic_service(channel: GuardedChannel) -> TopicServiceClient<GuardedChannel> {
-    TopicServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
-}
-
 pub(crate) fn share_group_service(
     channel: GuardedChannel,
 ) -> ShareGroupServiceClient<GuardedChannel> {
@@ -367,44 +348,12 @@ pub(crate) fn group_service(channel: GuardedChannel) -> GroupServiceClient<Guard
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub(crate) fn transaction_service(
-    channel: GuardedChannel,
-) -> TransactionServiceClient<GuardedChannel> {
-    TransactionServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-pub(crate) fn schedule_service(channel: GuardedChannel) -> ScheduleServiceClient<GuardedChannel> {
-    ScheduleServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-pub(crate) fn schema_service(channel: GuardedChannel) -> SchemaServiceClient<GuardedChannel> {
-    SchemaServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-pub(crate) fn queue_service(channel: GuardedChannel) -> QueueServiceClient<GuardedChannel> {
-    QueueServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
-}
-
 pub(crate) fn registry_service(channel: GuardedChannel) -> RegistryServiceClient<GuardedChannel> {
     RegistryServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn ask_service(channel: GuardedChannel) -> AskServiceClient<GuardedChannel> {
     AskServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-pub(crate) fn access_service(channel: GuardedChannel) -> AccessServiceClient<GuardedChannel> {
-    AccessServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-pub(crate) fn acl_service(channel: GuardedChannel) -> AclServiceClient<GuardedChannel> {
-    AclServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-pub(crate) fn client_quota_service(
-    channel: GuardedChannel,
-) -> ClientQuotaServiceClient<GuardedChannel> {
-    ClientQuotaServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn cluster_service(channel: GuardedChannel) -> ClusterServiceClient<GuardedChannel> {

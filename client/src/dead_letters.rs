@@ -18,13 +18,13 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use highwater_proto::dead_letter;
-use highwater_proto::v1::dead_letter_service_client::DeadLetterServiceClient;
 use highwater_proto::v1::{self, DeadLetterAction};
 use tonic::Code;
 
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::error::AdminError;
 use crate::queue::Redriven;
+use crate::unary::RetryMode;
 
 /// The most letters that brokers list in one step, and change in one.
 const LISTED_MAX: u32 = 1_000;
@@ -189,9 +189,7 @@ impl Admin {
         };
         request.set_action(action);
         request.count_max = u32::try_from(limit).unwrap_or(u32::MAX).min(count_max);
-        let call =
-            async |channel, request| DeadLetterServiceClient::new(channel).process(request).await;
-        let step = self.call(retry_mode, request.clone(), call).await?;
+        let step = self.call(retry_mode, request.clone()).await?;
         let done = step.letters.len() as u64 + step.reopened + step.republished + step.dismissed;
         let limit = if limit == u64::MAX { limit } else { limit.saturating_sub(done) };
         request.cursor = step.cursor;

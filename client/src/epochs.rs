@@ -2,11 +2,11 @@
 
 use highwater_proto::epochs::{last_before_recovery, truncated_to};
 use highwater_proto::v1;
-use highwater_proto::v1::epoch_service_client::EpochServiceClient;
 use highwater_proto::v1::find_epoch_request::Target;
 
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::error::AdminError;
+use crate::unary::RetryMode;
 
 /// The end of a leader epoch in a partition, as returned by [`Admin::epoch_end`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +49,7 @@ impl Admin {
             partition,
             target: Some(Target::LeaderEpoch(leader_epoch)),
         };
-        let found = self.call(RetryMode::Always, request, async |channel, request| {
-            EpochServiceClient::new(channel).find_epoch(request).await
-        });
+        let found = self.call(RetryMode::Always, request);
         let v1::FindEpochResponse { leader_epoch, end_offset, current_leader_epoch } =
             found.await?;
         Ok(EpochEnd { leader_epoch, end_offset, current_leader_epoch })

@@ -119,6 +119,7 @@ mod topic;
 mod transaction;
 mod transaction_admin;
 mod types;
+mod unary;
 pub mod worker;
 
 pub use access::{ApiKey, Auth, Explanation, NewApiKey, Quota, Right, User};

@@ -2,13 +2,11 @@
 //! factor, upgrades, and recovery after the loss of a quorum.
 
 use highwater_proto::v1;
-use highwater_proto::v1::replication_service_client::ReplicationServiceClient;
-use highwater_proto::v1::upgrade_service_client::UpgradeServiceClient;
 
-use crate::admin::{Admin, RetryMode};
-use crate::connections::cluster_service;
+use crate::admin::Admin;
 use crate::error::AdminError;
 use crate::types::ClusterHealth;
+use crate::unary::RetryMode;
 
 /// The result of [`Admin::finalize_upgrade`]. The levels are equal if there was nothing to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,11 +107,7 @@ impl Admin {
     /// can move to the next node. With `without_node`, checks whether that node can be stopped now.
     pub async fn check_health(&self, without_node: Option<u64>) -> Result<HealthCheck, AdminError> {
         let request = v1::CheckHealthRequest { without_node_id: without_node.unwrap_or(0) };
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                cluster_service(channel).check_health(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         let problem = |problem: v1::HealthProblem| HealthProblem {
             text: problem.text,
             needs_operator: problem.needs_operator,
@@ -158,10 +152,7 @@ impl Admin {
     ) -> Result<u32, AdminError> {
         let topic = topic.to_owned();
         let request = v1::SetReplicationFactorRequest { topic, replication_factor, validate_only };
-        let response = self.call(RetryMode::Always, request, async |channel, request| {
-            ReplicationServiceClient::new(channel).set_replication_factor(request).await
-        });
-        Ok(response.await?.changed_partitions)
+        Ok(self.call(RetryMode::Always, request).await?.changed_partitions)
     }
 
     /// Raises the cluster's feature level to the one that its nodes support, which rules out a
@@ -180,10 +171,7 @@ impl Admin {
         validate_only: bool,
     ) -> Result<FeatureLevelChange, AdminError> {
         let request = v1::FinalizeUpgradeRequest { validate_only };
-        let response = self.call(RetryMode::Always, request, async |channel, request| {
-            UpgradeServiceClient::new(channel).finalize_upgrade(request).await
-        });
-        let response = response.await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(FeatureLevelChange { from: response.previous_feature_level, to: response.feature_level })
     }
 
@@ -211,11 +199,7 @@ impl Admin {
             Lost::Metadata => (String::new(), 0),
         };
         let request = v1::RecoverRequest { topic, partition, from_node_id };
-        let response = self
-            .call(retry_mode, request, async |channel, request| {
-                cluster_service(channel).recover(request).await
-            })
-            .await?;
+        let response = self.call(retry_mode, request).await?;
         let copy = |copy: v1::ReplicaCopy| ReplicaCopy {
             node: copy.node_id,
             leader_epoch: copy.leader_epoch,

@@ -7,15 +7,14 @@ use bytes::Bytes;
 use highwater_proto::batch::BatchView;
 use highwater_proto::v1;
 use highwater_proto::v1::new_schedule::Time;
-use highwater_proto::v1::user_schedule_service_client::UserScheduleServiceClient;
 use prost::Message;
 
-use crate::admin::{Admin, RetryMode};
-use crate::connections::{MESSAGE_BYTES_MAX, schedule_service};
+use crate::admin::Admin;
 use crate::error::AdminError;
 use crate::record::{Header, Record};
 use crate::stored::StoredBatch;
 use crate::types::required;
+use crate::unary::RetryMode;
 
 /// When a scheduled event is due: a [`SystemTime`] or a [`Duration`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -292,14 +291,9 @@ impl Admin {
         let response = if let Some(user) = user.clone() {
             let request =
                 v1::UserScheduleServiceListRequest { user, filter: Some(request.clone()) };
-            let call = async |channel, request| {
-                let client = UserScheduleServiceClient::new(channel);
-                client.max_decoding_message_size(MESSAGE_BYTES_MAX).list(request).await
-            };
-            required(self.call(RetryMode::Always, request, call).await?.page, "page")?
+            required(self.call(RetryMode::Always, request).await?.page, "page")?
         } else {
-            let call = async |channel, request| schedule_service(channel).list(request).await;
-            self.call(RetryMode::Always, request.clone(), call).await?
+            self.call(RetryMode::Always, request.clone()).await?
         };
         let page_token = Some(response.next_page_token).filter(|token| !token.is_empty());
         let next = page_token.map(|page_token| ScheduleFilter {
@@ -322,8 +316,7 @@ impl Admin {
     async fn cancel_in_topic(&self, id: &str, topic: &str) -> Result<Schedule, AdminError> {
         let (id, topic, request_id) = (id.to_owned(), topic.to_owned(), self.new_request_id());
         let request = v1::ScheduleServiceCancelRequest { id, topic, request_id };
-        let call = async |channel, request| schedule_service(channel).cancel(request).await;
-        let response = self.call(RetryMode::Always, request, call).await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(Schedule::new(self, required(response.schedule, "schedule")?))
     }
 

@@ -10,15 +10,15 @@ use highwater_proto::batch::{
 };
 use highwater_proto::isolation::Isolation;
 use highwater_proto::v1;
+use highwater_transport::any_message::AnyMessage;
 use tonic::Code;
 
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::config::Backoff;
-use crate::connections::{GuardedChannel, consumer_service, group_service, topic_service};
 use crate::error::{AdminError, Refusal, reason};
-use crate::metadata::with_timeout;
 use crate::record::Event;
 use crate::types::{Start, TopicListing};
+use crate::unary::{CallOptions, RetryMode, Unary, decode, send};
 
 /// The byte offset at which a batch's length field ends. The field counts only the bytes after it.
 const LENGTH_ENDS_AT: usize = 12;
@@ -218,11 +218,8 @@ impl Admin {
             format: v1::FetchFormat::Batches.into(),
             ..v1::FetchRequest::default()
         };
-        let response = self
-            .call(RetryMode::Always, request, async move |channel, request| {
-                consumer_service(channel.with_isolation(isolation)).fetch(request).await
-            })
-            .await?;
+        let options = CallOptions { isolation, ..CallOptions::default() };
+        let response = self.call_with(options, request).await?.into_inner();
         let batches: Result<_, String> =
             response.batches.into_iter().map(StoredBatch::parse).collect();
         let batches = batches.map_err(|why| AdminError::Malformed {
@@ -240,20 +237,15 @@ impl Admin {
     /// Lists topics on the metadata leader. [`Admin::list_topics`] queries any node, and one that
     /// is lagging or cut off omits the newest topics and partitions.
     pub async fn list_topics_at_leader(&self) -> Result<Vec<TopicListing>, AdminError> {
-        let list = |channel| async {
-            topic_service(channel).list(v1::TopicServiceListRequest::default()).await
-        };
+        let list = v1::TopicServiceListRequest::default();
         Ok(self.read_at_metadata_leader(list).await?.topics.into_iter().map(Into::into).collect())
     }
 
     /// Sends a read-only call to the metadata leader, retrying up to the request timeout.
-    pub(crate) async fn read_at_metadata_leader<T, F>(
+    pub(crate) async fn read_at_metadata_leader<R: Unary>(
         &self,
-        call: impl Fn(GuardedChannel) -> F,
-    ) -> Result<T, AdminError>
-    where
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
+        request: R,
+    ) -> Result<R::Response, AdminError> {
         let shared = &self.client.shared;
         let deadline = shared.env.now() + shared.config.request_timeout;
         let mut backoff = Backoff::default();
@@ -264,9 +256,10 @@ impl Admin {
                 Some(leader) => {
                     // Use half the timeout, to leave time to try the next leader if this one hangs.
                     let timeout = shared.config.request_timeout / 2;
-                    let attempt = |channel| with_timeout(timeout, call(channel));
+                    let request = || tonic::Request::new(AnyMessage::new(request.clone()));
+                    let attempt = |channel| send(channel, R::PATH, request(), timeout);
                     match shared.connections.call_node(leader, attempt).await {
-                        Ok(response) => return Ok(response),
+                        Ok(response) => return Ok(decode(response)?.into_inner()),
                         Err(refusal) => refusal,
                     }
                 }
@@ -286,11 +279,7 @@ impl Admin {
     /// Returns a group's committed offsets with their metadata; empty if it has none.
     pub async fn committed_offsets(&self, group: &str) -> Result<Vec<CommittedOffset>, AdminError> {
         let request = v1::FetchOffsetsRequest { group: group.to_owned() };
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                group_service(channel).fetch_offsets(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         let convert = |committed: v1::CommittedOffset| CommittedOffset {
             topic: committed.topic,
             topic_id: committed.topic_id,
@@ -318,11 +307,7 @@ impl Admin {
         });
         let request =
             v1::CommitOffsetsRequest { group: group.to_owned(), offsets: offsets.collect() };
-        self.call(RetryMode::Always, request, async |channel, request| {
-            group_service(channel).commit_offsets(request).await
-        })
-        .await
-        .map(drop)
+        self.call(RetryMode::Always, request).await.map(drop)
     }
 
     /// Appends batches at their original offsets. The partition's log end offset must be `from`,
@@ -349,9 +334,6 @@ impl Admin {
             batches: batches.iter().map(plain).collect(),
             to,
         };
-        let restored = self.call(RetryMode::IfNotApplied, request, async |channel, request| {
-            topic_service(channel).restore(request).await
-        });
-        restored.await.map(drop)
+        self.call(RetryMode::IfNotApplied, request).await.map(drop)
     }
 }

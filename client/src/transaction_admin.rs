@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use highwater_proto::v1;
 
-use crate::admin::{Admin, RetryMode};
-use crate::connections::transaction_service;
+use crate::admin::Admin;
 use crate::error::AdminError;
 use crate::types::required;
+use crate::unary::RetryMode;
 
 /// The state of a name's latest transaction. The names are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -211,8 +211,7 @@ impl Admin {
         &self,
         TransactionFilter(request): TransactionFilter,
     ) -> Result<TransactionPage, AdminError> {
-        let call = async |channel, request| transaction_service(channel).list(request).await;
-        let response = self.call(RetryMode::Always, request.clone(), call).await?;
+        let response = self.call(RetryMode::Always, request.clone()).await?;
         let next = response.transactions.last().filter(|_| response.has_more).map(|last| {
             let after = last.name.clone();
             TransactionFilter(v1::TransactionServiceListRequest { after, ..request })
@@ -228,8 +227,7 @@ impl Admin {
         name: &str,
     ) -> Result<TransactionDescription, AdminError> {
         let request = v1::TransactionServiceDescribeRequest { name: name.to_owned() };
-        let call = async |channel, request| transaction_service(channel).describe(request).await;
-        let response = self.call(RetryMode::Always, request, call).await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(TransactionDescription::from_wire(required(response.transaction, "transaction")?))
     }
 
@@ -256,8 +254,7 @@ impl Admin {
     ) -> Result<bool, AdminError> {
         let name = name.to_owned();
         let request = v1::TransactionServiceAbortRequest { name, producer: None, started_at_ms };
-        let call = async |channel, request| transaction_service(channel).abort(request).await;
         // A retry could abort the producer's next transaction, or report that none was open.
-        Ok(self.call(RetryMode::IfNotApplied, request, call).await?.was_open)
+        Ok(self.call(RetryMode::IfNotApplied, request).await?.was_open)
     }
 }

@@ -3,6 +3,8 @@
 //!
 //! This crate contains the `unsafe` code that these need. It does not depend on any message type.
 
+#[doc(hidden)]
+pub mod any_message;
 pub mod grpc;
 #[cfg(feature = "http1")]
 #[doc(hidden)]

@@ -9,11 +9,11 @@ use highwater_proto::v1;
 
 use super::pending::GroupHold;
 use super::types::{self, GroupDescription, GroupOffset, GroupPartition, PartitionFlow};
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::backlog::Backlog;
-use crate::connections::group_service;
 use crate::error::{AdminError, reason};
 use crate::types::{FetchOptions, Start};
+use crate::unary::RetryMode;
 
 /// The most partitions whose time lag is fetched concurrently.
 const CONCURRENT_FETCHES_MAX: usize = 16;
@@ -47,11 +47,7 @@ impl Admin {
         wants_names: bool,
     ) -> Result<(GroupDescription, ByPartition<GroupHold>), AdminError> {
         let request = v1::GroupServiceDescribeRequest { group: group.to_owned() };
-        let described = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                group_service(channel).describe(request).await
-            })
-            .await?;
+        let described = self.call(RetryMode::Always, request).await?;
         let state = described.state().into();
         let topics: BTreeSet<String> =
             described.partitions.iter().map(|partition| partition.topic.clone()).collect();
@@ -181,11 +177,7 @@ impl Admin {
     /// Returns a consumer group's committed offsets; empty if it has none.
     pub async fn group_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, AdminError> {
         let request = v1::FetchOffsetsRequest { group: group.to_owned() };
-        let response = self
-            .call(RetryMode::Always, request, async |channel, request| {
-                group_service(channel).fetch_offsets(request).await
-            })
-            .await?;
+        let response = self.call(RetryMode::Always, request).await?;
         Ok(response.offsets.into_iter().map(Into::into).collect())
     }
 
@@ -207,11 +199,7 @@ impl Admin {
         let request =
             v1::CommitOffsetsRequest { group: group.to_owned(), offsets: offsets.collect() };
         // Committing the same offsets again is idempotent.
-        self.call(RetryMode::Always, request, async |channel, request| {
-            group_service(channel).commit_offsets(request).await
-        })
-        .await
-        .map(drop)
+        self.call(RetryMode::Always, request).await.map(drop)
     }
 
     /// Resets the committed offsets of a consumer group without members, and returns the new
@@ -240,21 +228,13 @@ impl Admin {
             Start::Latest if !dry_run => RetryMode::IfNotApplied,
             _ => RetryMode::Always,
         };
-        let response = self
-            .call(retry_mode, request, async |channel, request| {
-                group_service(channel).reset_offsets(request).await
-            })
-            .await?;
+        let response = self.call(retry_mode, request).await?;
         Ok(response.offsets.into_iter().map(Into::into).collect())
     }
 
     /// Deletes a consumer group without members, including its committed offsets.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
-        self.call(RetryMode::IfNotApplied, request, async |channel, request| {
-            group_service(channel).delete(request).await
-        })
-        .await
-        .map(drop)
+        self.call(RetryMode::IfNotApplied, request).await.map(drop)
     }
 }

@@ -1,13 +1,13 @@
 //! The open transactions that a consumer group waits for.
 
 use highwater_proto::v1;
-use highwater_proto::v1::backlog_service_client::BacklogServiceClient;
 use tonic::Code;
 
 use super::admin::ByPartition;
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::backlog::BlockingTransaction;
 use crate::error::AdminError;
+use crate::unary::RetryMode;
 
 /// How an open transaction holds a group back in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,10 +37,7 @@ impl Admin {
         group: &str,
     ) -> Result<ByPartition<PendingOffset>, AdminError> {
         let request = v1::ListPendingOffsetsRequest { group: group.to_owned() };
-        let listed = self.call(RetryMode::Always, request, async |channel, request| {
-            BacklogServiceClient::new(channel).list_pending_offsets(request).await
-        });
-        let offsets = match listed.await {
+        let offsets = match self.call(RetryMode::Always, request).await {
             Ok(response) => response.offsets,
             // The broker has no transactions.
             Err(error) if error.code() == Code::Unimplemented => Vec::new(),

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use highwater_proto::v1;
 
-use crate::admin::{Admin, RetryMode};
-use crate::connections::share_group_service;
+use crate::admin::Admin;
 use crate::error::AdminError;
+use crate::unary::RetryMode;
 
 impl Admin {
     /// Returns the keys that are set for each share group that the caller may see, by group. A
@@ -19,9 +19,7 @@ impl Admin {
             let known = configs.len();
             let after = configs.keys().next_back().cloned().unwrap_or_default();
             let request = v1::ShareGroupServiceListConfigsRequest { after };
-            let call =
-                async |channel, request| share_group_service(channel).list_configs(request).await;
-            let page = self.call(RetryMode::Always, request, call).await?;
+            let page = self.call(RetryMode::Always, request).await?;
             configs.extend(page.configs.into_iter().map(|it| (it.group, it.config)));
             if !page.has_more || configs.len() == known {
                 return Ok(configs);
@@ -56,9 +54,7 @@ impl Admin {
         &self,
         request: v1::ShareGroupServiceUpdateConfigRequest,
     ) -> Result<BTreeMap<String, String>, AdminError> {
-        let call =
-            async |channel, request| share_group_service(channel).update_config(request).await;
-        Ok(self.call(RetryMode::Always, request, call).await?.config)
+        Ok(self.call(RetryMode::Always, request).await?.config)
     }
 }
 

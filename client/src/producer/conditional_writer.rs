@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_proto::conditions::check_name;
 use highwater_proto::v1;
-use highwater_proto::v1::conditional_producer_service_client::ConditionalProducerServiceClient;
 use parking_lot::Mutex;
 use tonic::Code;
 
@@ -20,7 +19,6 @@ use super::incarnations::Incarnations;
 use super::settings::Settings;
 use super::shared::Shared;
 use super::terms::{BatchTerms, Conditions};
-use crate::admin::RetryMode;
 use crate::error::{AdminError, Refusal, SendError, reason};
 use crate::record::{Ack, Acks, Record};
 use crate::spans::PublishSpan;
@@ -260,15 +258,7 @@ impl ConditionalWriter {
         let request = v1::ClaimFenceRequest { topic: topic.clone(), topic_id, partition, name };
         // A repeated claim only supersedes the first, whose epoch was never used.
         let admin = shared.client.admin();
-        let claimed = admin.call_with_timeout(
-            *delivery_timeout,
-            RetryMode::Always,
-            request,
-            async |channel, request| {
-                ConditionalProducerServiceClient::new(channel).claim_fence(request).await
-            },
-        );
-        let refusal = match claimed.await {
+        let refusal = match admin.call_with_timeout(*delivery_timeout, request).await {
             Ok(claimed) => {
                 self.claims.lock().insert(key, claimed.epoch);
                 return Ok(claimed);

@@ -1,6 +1,5 @@
 //! Scheduled publishing: a [`Producer`] hands events to the brokers, which publish them later.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -12,13 +11,12 @@ use highwater_proto::v1::new_schedule::Time;
 use tonic::Code;
 
 use super::{Producer, encode};
-use crate::admin::RetryMode;
-use crate::connections::schedule_service;
 use crate::error::{AdminError, Refusal, SendError, reason};
 use crate::event;
 use crate::record::{Header, Record};
 use crate::schedule::{NewSchedule, PublishTime, Schedule};
 use crate::schema::Framing;
+use crate::unary::CallOptions;
 
 /// The longest that a request is retried. Brokers recognise a retry for 5 minutes.
 const RETRY_MAX: Duration = Duration::from_secs(120);
@@ -112,25 +110,18 @@ impl Producer {
             schedules: self.to_wire(schedules)?,
             request_id: admin.new_request_id(),
         };
-        let (attempts, retries_disk_full) =
-            (Arc::new(AtomicU32::new(0)), settings.retries_disk_full);
-        let counter = Arc::clone(&attempts);
-        let call = async move |channel, request| {
-            counter.fetch_add(1, Ordering::Relaxed);
-            let response = schedule_service(channel).create(request).await;
-            match response.as_ref().map_err(Refusal::from_status) {
-                Err(refusal) if refusal.reason() == reason::DISK_FULL && !retries_disk_full => {
-                    Ok(tonic::Response::new(Err(refusal)))
-                }
-                _ => response.map(|response| response.map(Ok)),
-            }
+        let attempts = AtomicU32::new(0);
+        let options = CallOptions {
+            timeout: Some(settings.delivery_timeout.min(RETRY_MAX)),
+            attempts: Some(&attempts),
+            final_reason: (!settings.retries_disk_full).then_some(reason::DISK_FULL),
+            ..CallOptions::default()
         };
-        let timeout = settings.delivery_timeout.min(RETRY_MAX);
-        match admin.call_with_timeout(timeout, RetryMode::Always, request, call).await {
-            Ok(Ok(response)) => {
+        match admin.call_with(options, request).await.map(tonic::Response::into_inner) {
+            Ok(response) => {
                 Ok(response.schedules.into_iter().map(|it| Schedule::new(&admin, it)).collect())
             }
-            Ok(Err(refusal)) | Err(AdminError::Refused(refusal)) => {
+            Err(AdminError::Refused(refusal)) => {
                 // The last error does not show whether an earlier attempt was stored.
                 let may_have_been_written =
                     refusal.may_have_been_written() || attempts.load(Ordering::Relaxed) > 1;

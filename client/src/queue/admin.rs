@@ -11,10 +11,10 @@ use super::types::{
     Queue, QueueCounts, QueueDescription, QueueListing, QueuePartition, QueueProgress, QueueState,
     QueueWorker, Redriven, UnfinishedMessage,
 };
-use crate::admin::{Admin, RetryMode};
-use crate::connections::queue_service;
+use crate::admin::Admin;
 use crate::error::{AdminError, Refusal, reason};
 use crate::types::{Start, required};
+use crate::unary::RetryMode;
 
 /// One page of [`Admin::unfinished_messages`].
 #[derive(Clone, Debug)]
@@ -34,8 +34,7 @@ impl Admin {
     pub async fn create_queue(&self, NewQueue(request): NewQueue) -> Result<Queue, AdminError> {
         let is_idempotent = request.if_not_exists || request.validate_only;
         let mode = if is_idempotent { RetryMode::Always } else { RetryMode::IfNotApplied };
-        let call = async |channel, request| queue_service(channel).create(request).await;
-        definition(self.call(mode, request, call).await?.queue)
+        definition(self.call(mode, request).await?.queue)
     }
 
     /// Returns the queue that [`Admin::create_queue`] would create, or its error.
@@ -93,8 +92,7 @@ impl Admin {
         &self,
         request: v1::QueueServiceGetRequest,
     ) -> Result<v1::QueueServiceGetResponse, AdminError> {
-        let call = async |channel, request| queue_service(channel).get(request).await;
-        self.call(RetryMode::Always, request, call).await
+        self.call(RetryMode::Always, request).await
     }
 
     /// Lists the queues that the caller may see, by name, with their counts. With a `topic`, lists
@@ -102,19 +100,13 @@ impl Admin {
     pub async fn list_queues(&self, topic: Option<&str>) -> Result<Vec<QueueListing>, AdminError> {
         let topic = topic.unwrap_or_default().to_owned();
         let first = v1::QueueServiceListRequest { topic, with_counts: true, ..Default::default() };
-        let call = async |channel, request| queue_service(channel).list(request).await;
-        all_pages(first, |request| self.call(RetryMode::Always, request, call)).await
+        all_pages(first, |request| self.call(RetryMode::Always, request)).await
     }
 
     /// Lists the definitions of the queues that the caller may see. It queries the metadata leader,
     /// because a node that is lagging omits the newest queues.
     pub async fn queue_definitions(&self) -> Result<Vec<Queue>, AdminError> {
-        let page = |request: v1::QueueServiceListRequest| {
-            self.read_at_metadata_leader(move |channel| {
-                let request = request.clone();
-                async { queue_service(channel).list(request).await }
-            })
-        };
+        let page = |request| self.read_at_metadata_leader(request);
         let listed = all_pages(v1::QueueServiceListRequest::default(), page).await?;
         Ok(listed.into_iter().map(|listing| listing.queue).collect())
     }
@@ -144,16 +136,14 @@ impl Admin {
         &self,
         request: v1::QueueServiceUpdateRequest,
     ) -> Result<Queue, AdminError> {
-        let call = async |channel, request| queue_service(channel).update(request).await;
         // Setting the same values again is idempotent.
-        definition(self.call(RetryMode::Always, request, call).await?.queue)
+        definition(self.call(RetryMode::Always, request).await?.queue)
     }
 
     /// Deletes a queue and its state. Its topic and its dead-letter topic remain.
     pub async fn delete_queue(&self, name: &str) -> Result<(), AdminError> {
         let request = v1::QueueServiceDeleteRequest { name: name.to_owned(), queue_id: 0 };
-        let call = async |channel, request| queue_service(channel).delete(request).await;
-        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
+        self.call(RetryMode::IfNotApplied, request).await.map(drop)
     }
 
     /// Returns a page of the messages that were delivered but are not finished.
@@ -161,8 +151,7 @@ impl Admin {
         &self,
         MessageFilter(request): MessageFilter,
     ) -> Result<MessagePage, AdminError> {
-        let call = async |channel, request| queue_service(channel).list_stuck(request).await;
-        let response = self.call(RetryMode::Always, request.clone(), call).await?;
+        let response = self.call(RetryMode::Always, request.clone()).await?;
         let next = response.messages.last().filter(|_| response.has_more).map(|last| {
             let after = Some(v1::QueueOffset { partition: last.partition, offset: last.offset });
             MessageFilter(v1::QueueServiceListStuckRequest { after, ..request })
@@ -182,9 +171,8 @@ impl Admin {
     ) -> Result<BTreeMap<u32, i64>, AdminError> {
         let (queue, position) = (name.to_owned(), Some(to.into()));
         let request = v1::QueueServiceSeekRequest { queue, partition, position };
-        let call = async |channel, request| queue_service(channel).seek(request).await;
         // A second seek would redeliver what workers have finished since the first.
-        let response = self.call(RetryMode::IfNotApplied, request, call).await?;
+        let response = self.call(RetryMode::IfNotApplied, request).await?;
         Ok(response.floors.into_iter().map(|floor| (floor.partition, floor.offset)).collect())
     }
 
@@ -197,8 +185,7 @@ impl Admin {
     ) -> Result<u64, AdminError> {
         let (queue, selection) = (queue.to_owned(), Some(selection));
         let request = v1::QueueServiceRetryRequest { queue, selection };
-        let call = async |channel, request| queue_service(channel).retry(request).await;
-        Ok(self.call(RetryMode::IfNotApplied, request, call).await?.count)
+        Ok(self.call(RetryMode::IfNotApplied, request).await?.count)
     }
 
     /// Acknowledges messages that no worker has finished. Returns how many changed.
@@ -209,8 +196,7 @@ impl Admin {
     ) -> Result<u64, AdminError> {
         let (queue, selection) = (queue.to_owned(), Some(selection));
         let request = v1::QueueServiceSkipRequest { queue, selection };
-        let call = async |channel, request| queue_service(channel).skip(request).await;
-        Ok(self.call(RetryMode::IfNotApplied, request, call).await?.count)
+        Ok(self.call(RetryMode::IfNotApplied, request).await?.count)
     }
 
     /// Returns up to `count_max` dead letters (at most 10,000, which 0 also means) to their queue,
@@ -226,9 +212,8 @@ impl Admin {
     ) -> Result<Redriven, AdminError> {
         let request =
             v1::QueueServiceRedriveRequest { queue: name.to_owned(), count_max, republish };
-        let call = async |channel, request| queue_service(channel).redrive(request).await;
         let v1::QueueServiceRedriveResponse { reopened, republished, missing, lost, has_more } =
-            self.call(RetryMode::IfNotApplied, request, call).await?;
+            self.call(RetryMode::IfNotApplied, request).await?;
         Ok(Redriven { reopened, republished, missing, lost, has_more })
     }
 }

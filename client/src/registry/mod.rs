@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use highwater_proto::v1;
 
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::client::Client;
-use crate::connections::registry_service;
 use crate::error::AdminError;
+use crate::unary::RetryMode;
 
 pub use instances::Instances;
 pub use registration::Registration;
@@ -94,11 +94,7 @@ impl Registry {
     pub async fn list(&self, service: Option<&str>) -> Result<Vec<Instance>, AdminError> {
         let request =
             v1::RegistryServiceListRequest { service: service.unwrap_or_default().to_owned() };
-        let response = Admin::new(self.client.clone())
-            .call(RetryMode::Always, request, async |channel, request| {
-                registry_service(channel).list(request).await
-            })
-            .await?;
+        let response = Admin::new(self.client.clone()).call(RetryMode::Always, request).await?;
         Ok(response.instances.into_iter().map(Into::into).collect())
     }
 }

@@ -9,10 +9,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::client::Client;
 use crate::config::Backoff;
-use crate::connections::registry_service;
 use crate::error::{AdminError, Refusal, reason};
 use crate::tasks::Task;
 
@@ -163,11 +162,7 @@ impl LeaseRenewer {
         let sent_at = self.admin.client.shared.env.now();
         let request = v1::RegistryServiceRegisterRequest { instance: Some(self.instance.clone()) };
         // Registering again is idempotent.
-        self.admin
-            .call_with_timeout(timeout, RetryMode::Always, request, async |channel, request| {
-                registry_service(channel).register(request).await
-            })
-            .await?;
+        self.admin.call_with_timeout(timeout, request).await?;
         self.extend_lease(sent_at);
         Ok(())
     }
@@ -176,11 +171,7 @@ impl LeaseRenewer {
         let sent_at = self.admin.client.shared.env.now();
         let (service, id) = (self.instance.service.clone(), self.instance.id.clone());
         let request = v1::RegistryServiceRenewRequest { service, id };
-        self.admin
-            .call_with_timeout(timeout, RetryMode::Always, request, async |channel, request| {
-                registry_service(channel).renew(request).await
-            })
-            .await?;
+        self.admin.call_with_timeout(timeout, request).await?;
         self.extend_lease(sent_at);
         Ok(())
     }
@@ -195,11 +186,6 @@ impl LeaseRenewer {
         let (service, id) = (self.instance.service.clone(), self.instance.id.clone());
         let request = v1::RegistryServiceDeregisterRequest { service, id };
         let timeout = self.admin.client.shared.config.request_timeout.min(CLOSE_TIMEOUT);
-        self.admin
-            .call_with_timeout(timeout, RetryMode::Always, request, async |channel, request| {
-                registry_service(channel).deregister(request).await
-            })
-            .await
-            .map(drop)
+        self.admin.call_with_timeout(timeout, request).await.map(drop)
     }
 }

@@ -11,11 +11,11 @@ use super::types::{
     CompatibilityCheck, Definition, Deleted, EffectiveSettings, Registered, SchemaVersion,
     Settings, Subject,
 };
-use crate::admin::{Admin, RetryMode};
+use crate::admin::Admin;
 use crate::client::Client;
-use crate::connections::schema_service;
 use crate::error::{AdminError, Refusal, reason};
 use crate::types::required;
+use crate::unary::RetryMode;
 
 /// A handle for the schema registry, created by [`Client::schemas`]. Cheap to clone.
 ///
@@ -186,8 +186,7 @@ impl Schemas {
         &self,
         request: v1::SchemaServiceRegisterRequest,
     ) -> Result<Registered, AdminError> {
-        let call = async |channel, request| schema_service(channel).register(request).await;
-        let response = self.admin.call(RetryMode::Always, request, call).await?;
+        let response = self.admin.call(RetryMode::Always, request).await?;
         let version = SchemaVersion::from_wire(response.version)?;
         Ok(Registered { version, is_new: response.is_new })
     }
@@ -208,8 +207,7 @@ impl Schemas {
             include_deleted: self.deleted != Deleted::Exclude,
             serialized: self.serialized,
         };
-        let call = async |channel, request| schema_service(channel).lookup(request).await;
-        SchemaVersion::from_wire(self.admin.call(RetryMode::Always, request, call).await?.version)
+        SchemaVersion::from_wire(self.admin.call(RetryMode::Always, request).await?.version)
     }
 
     /// Checks a schema at the subject's compatibility level, without registering it.
@@ -228,8 +226,7 @@ impl Schemas {
             version: against,
             normalize: self.normalize,
         };
-        let call = async |channel, request| schema_service(channel).check(request).await;
-        let response = self.admin.call(RetryMode::Always, request, call).await?;
+        let response = self.admin.call(RetryMode::Always, request).await?;
         let level = Compatibility::from_wire(response.compatibility);
         Ok(CompatibilityCheck {
             is_compatible: response.is_compatible,
@@ -246,8 +243,7 @@ impl Schemas {
             SchemaKey::Guid(guid) => Key::Guid(guid.to_string()),
         });
         let request = v1::SchemaServiceGetSchemaRequest { key, serialized: self.serialized };
-        let call = async |channel, request| schema_service(channel).get_schema(request).await;
-        SchemaVersion::from_wire(self.admin.call(RetryMode::Always, request, call).await?.version)
+        SchemaVersion::from_wire(self.admin.call(RetryMode::Always, request).await?.version)
     }
 
     /// Returns one version of a subject.
@@ -258,8 +254,7 @@ impl Schemas {
             include_deleted: self.deleted != Deleted::Exclude,
             serialized: self.serialized,
         };
-        let call = async |channel, request| schema_service(channel).get_version(request).await;
-        SchemaVersion::from_wire(self.admin.call(RetryMode::Always, request, call).await?.version)
+        SchemaVersion::from_wire(self.admin.call(RetryMode::Always, request).await?.version)
     }
 
     /// Returns the latest version of a subject.
@@ -278,9 +273,7 @@ impl Schemas {
         };
         let mut subjects = Vec::new();
         loop {
-            let call =
-                async |channel, request| schema_service(channel).list_subjects(request).await;
-            let page = self.admin.call(RetryMode::Always, request.clone(), call).await?;
+            let page = self.admin.call(RetryMode::Always, request.clone()).await?;
             for subject in page.subjects {
                 subjects.push(Subject::from_wire(subject)?);
             }
@@ -299,9 +292,7 @@ impl Schemas {
         request.deleted = self.deleted.to_wire();
         let mut versions = Vec::new();
         loop {
-            let call =
-                async |channel, request| schema_service(channel).list_versions(request).await;
-            let page = self.admin.call(RetryMode::Always, request.clone(), call).await?;
+            let page = self.admin.call(RetryMode::Always, request.clone()).await?;
             for version in page.versions {
                 versions.push(SchemaVersion::from_wire(Some(version))?);
             }
@@ -340,16 +331,14 @@ impl Schemas {
     ) -> Result<Vec<i32>, AdminError> {
         let subject = subject.to_owned();
         let request = v1::SchemaServiceDeleteRequest { subject, version, permanent };
-        let call = async |channel, request| schema_service(channel).delete(request).await;
         // A repeated deletion of the latest version would delete its predecessor too.
-        Ok(self.admin.call(RetryMode::IfNotApplied, request, call).await?.versions)
+        Ok(self.admin.call(RetryMode::IfNotApplied, request).await?.versions)
     }
 
     /// Returns the settings of a subject or, with `None`, of the whole registry.
     pub async fn settings(&self, subject: Option<&str>) -> Result<EffectiveSettings, AdminError> {
         let request = v1::SchemaServiceGetSettingsRequest { subject: scope(subject)? };
-        let call = async |channel, request| schema_service(channel).get_settings(request).await;
-        let response = self.admin.call(RetryMode::Always, request, call).await?;
+        let response = self.admin.call(RetryMode::Always, request).await?;
         EffectiveSettings::from_wire(Settings::from_wire(response.own), response.effective)
     }
 
@@ -361,8 +350,7 @@ impl Schemas {
         SettingsChange(mut request): SettingsChange,
     ) -> Result<EffectiveSettings, AdminError> {
         request.subject = scope(subject)?;
-        let call = async |channel, request| schema_service(channel).update_settings(request).await;
-        let response = self.admin.call(RetryMode::Always, request.clone(), call).await?;
+        let response = self.admin.call(RetryMode::Always, request.clone()).await?;
         let mut own = Settings::from_wire(response.previous);
         if let Some(level) = request.compatibility {
             own.compatibility = Compatibility::from_wire(level);

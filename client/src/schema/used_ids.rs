@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use highwater_proto::schema::{Guid, REMOVED_PER_MESSAGE_MAX};
 use highwater_proto::v1;
-use highwater_proto::v1::schema_id_service_client::SchemaIdServiceClient;
 
 use super::registry::Schemas;
-use crate::admin::RetryMode;
 use crate::error::AdminError;
 use crate::types::required;
+use crate::unary::RetryMode;
 
 /// What a copy of a registry needs besides its versions, so that it reissues no ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,9 +51,7 @@ impl Schemas {
             let known = used.removed.len();
             let after = used.removed.keys().next_back().copied().unwrap_or(0);
             let request = v1::SchemaIdServiceListRequest { after };
-            let call =
-                async |channel, request| SchemaIdServiceClient::new(channel).list(request).await;
-            let page = self.admin.call(RetryMode::Always, request, call).await?;
+            let page = self.admin.call(RetryMode::Always, request).await?;
             let ids = required(page.ids, "list of IDs")?;
             (used.highest, used.overflow) = (ids.highest_id, ids.overflow_id);
             for (id, v1::RemovedSchema { guid, fingerprint }) in ids.removed {
@@ -77,9 +74,7 @@ impl Schemas {
             let ids =
                 v1::UsedSchemaIds { highest_id: used.highest, overflow_id: used.overflow, removed };
             let request = v1::SchemaIdServiceReserveRequest { ids: Some(ids) };
-            let call =
-                async |channel, request| SchemaIdServiceClient::new(channel).reserve(request).await;
-            self.admin.call(RetryMode::Always, request, call).await?;
+            self.admin.call(RetryMode::Always, request).await?;
             if remaining.len() == 0 {
                 return Ok(());
             }

@@ -13,11 +13,11 @@ use parking_lot::Mutex;
 use tonic::Code;
 
 use super::error::{AbortCause, TransactionError};
-use crate::admin::{Admin, RetryMode};
-use crate::connections::transaction_service;
+use crate::admin::Admin;
 use crate::error::{AdminError, Refusal, reason};
 use crate::group::ClaimedOffsets;
 use crate::producer::{ProducerIdentity, TopicWriter};
+use crate::unary::{CallOptions, RetryMode};
 
 /// The most topics whose writers are kept for the next transaction.
 const IDLE_WRITERS_MAX: usize = 256;
@@ -44,7 +44,7 @@ enum Stage {
 struct PendingCommit {
     offsets: ClaimedOffsets,
     /// The number of requests sent. Any but the last may have succeeded unnoticed.
-    requests: Arc<AtomicU32>,
+    requests: AtomicU32,
     outcome: CommitOutcome,
 }
 
@@ -88,7 +88,7 @@ impl Session {
 
     /// Decides to commit the open transaction, all of whose events are acknowledged.
     pub(super) fn decide_commit(&mut self, offsets: ClaimedOffsets) -> CommitOutcome {
-        let (requests, outcome) = (Arc::default(), CommitOutcome::default());
+        let (requests, outcome) = (AtomicU32::new(0), CommitOutcome::default());
         let commit = PendingCommit { offsets, requests, outcome: Arc::clone(&outcome) };
         self.stage = Stage::Committing(commit);
         outcome
@@ -122,10 +122,7 @@ impl Session {
             timeout_ms: self.timeout_ms,
             current: self.producer,
         };
-        let call = self.admin.call(RetryMode::Always, request, async |channel, request| {
-            transaction_service(channel).begin(request).await
-        });
-        let refusal = match call.await {
+        let refusal = match self.admin.call(RetryMode::Always, request).await {
             Ok(response) => {
                 self.stage = self.accept(response.producer);
                 return match self.stage {
@@ -166,10 +163,11 @@ impl Session {
             producer: self.producer,
             started_at_ms: None,
         };
-        let call = self.admin.call(RetryMode::Always, request, async |channel, request| {
-            transaction_service(channel).abort(request).await
-        });
-        call.await.map(|response| response.producer).map_err(refusal_of)
+        self.admin
+            .call(RetryMode::Always, request)
+            .await
+            .map(|response| response.producer)
+            .map_err(refusal_of)
     }
 
     /// Sends the pending commit. Returns an error if its outcome stays unknown.
@@ -180,14 +178,11 @@ impl Session {
             producer: self.producer,
             offsets: commit.offsets.to_request(),
         };
-        let requests = Arc::clone(&commit.requests);
-        let call = self.admin.call(RetryMode::Always, request, move |channel, request| {
-            requests.fetch_add(1, Ordering::Relaxed);
-            async move { transaction_service(channel).commit(request).await }
-        });
-        let refusal = match call.await {
+        let options = CallOptions { attempts: Some(&commit.requests), ..CallOptions::default() };
+        let result = self.admin.call_with(options, request).await;
+        let refusal = match result {
             Ok(response) => {
-                let next = self.accept(response.producer);
+                let next = self.accept(response.into_inner().producer);
                 self.end_commit(Ok(()), next);
                 return Ok(());
             }

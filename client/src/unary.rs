@@ -1,0 +1,203 @@
+//! Unary calls that any node can serve, with failover and retries.
+//!
+//! A request's type selects its method. The messages' types are then erased, so that the retry loop
+//! and tonic's call machinery are compiled once.
+
+mod methods;
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_proto::isolation::Isolation;
+use highwater_transport::any_message::{AnyMessage, RawCodec};
+use prost::Message;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::{Request, Response, Status};
+
+use crate::admin::Admin;
+use crate::config::Backoff;
+use crate::connections::{BrokerWait, GuardedChannel, MESSAGE_BYTES_MAX};
+use crate::error::{AdminError, Refusal, reason};
+use crate::metadata::{NodeOrder, with_timeout};
+
+/// The request of a unary method.
+pub(crate) trait Unary: Message + Clone + 'static {
+    const PATH: &'static str;
+    type Response: Message + Default;
+}
+
+/// Whether a call may be retried when its outcome is unknown.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum RetryMode {
+    /// The call is read-only or idempotent.
+    #[default]
+    Always,
+    /// The call is retried only if it certainly had no effect.
+    IfNotApplied,
+}
+
+/// How a call is sent and retried.
+#[derive(Default)]
+pub(crate) struct CallOptions<'a> {
+    pub(crate) retry_mode: RetryMode,
+    /// The limit for all attempts together, instead of the client's request timeout.
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) isolation: Isolation,
+    /// How long the request asks the broker to wait.
+    pub(crate) wait_max: Duration,
+    pub(crate) header: Option<(&'static str, AsciiMetadataValue)>,
+    /// Counts each attempt before it is sent.
+    pub(crate) attempts: Option<&'a AtomicU32>,
+    /// A retriable reason that ends this call.
+    pub(crate) final_reason: Option<&'static str>,
+}
+
+impl Admin {
+    /// Makes a call within the client's request timeout.
+    pub(crate) async fn call<R: Unary>(
+        &self,
+        retry_mode: RetryMode,
+        request: R,
+    ) -> Result<R::Response, AdminError> {
+        let options = CallOptions { retry_mode, ..CallOptions::default() };
+        Ok(self.call_with(options, request).await?.into_inner())
+    }
+
+    /// Makes an idempotent call within `timeout`.
+    pub(crate) async fn call_with_timeout<R: Unary>(
+        &self,
+        timeout: Duration,
+        request: R,
+    ) -> Result<R::Response, AdminError> {
+        let options = CallOptions { timeout: Some(timeout), ..CallOptions::default() };
+        Ok(self.call_with(options, request).await?.into_inner())
+    }
+
+    /// Makes a call, and returns the response with its headers.
+    pub(crate) async fn call_with<R: Unary>(
+        &self,
+        options: CallOptions<'_>,
+        request: R,
+    ) -> Result<Response<R::Response>, AdminError> {
+        let message = || AnyMessage::new(request.clone());
+        decode(self.call_any_node(options, R::PATH, &message).await?)
+    }
+
+    /// Tries a call on each node in turn, with backoff between rounds, until it succeeds, cannot be
+    /// retried or times out.
+    async fn call_any_node(
+        &self,
+        options: CallOptions<'_>,
+        path: &'static str,
+        message: &(dyn Fn() -> AnyMessage + Sync),
+    ) -> Result<Response<Bytes>, AdminError> {
+        let shared = &self.client.shared;
+        let deadline = shared.env.now() + options.timeout.unwrap_or(shared.config.request_timeout);
+        let mut backoff = Backoff::default();
+        let mut not_ready = None;
+        loop {
+            let mut last_error = None;
+            let candidates = shared.metadata.candidates(NodeOrder::Sticky);
+            let node_count = u32::try_from(candidates.len()).unwrap_or(u32::MAX).max(1);
+            for address in candidates {
+                let remaining = deadline.saturating_duration_since(shared.env.now());
+                // If the call can be retried, limit this attempt so that an unresponsive node
+                // leaves time to try the others.
+                let attempt_timeout = match options.retry_mode {
+                    RetryMode::Always => remaining / node_count.min(2),
+                    RetryMode::IfNotApplied => remaining,
+                };
+                let mut request = Request::new(message());
+                request.extensions_mut().insert(BrokerWait(options.wait_max));
+                if let Some((name, value)) = &options.header {
+                    request.metadata_mut().insert(*name, value.clone());
+                }
+                let channel = shared.connections.channel(&address).map_err(AdminError::Refused)?;
+                if let Some(attempts) = options.attempts {
+                    attempts.fetch_add(1, Ordering::Relaxed);
+                }
+                let channel = channel.with_isolation(options.isolation);
+                let refusal = match send(channel, path, request, attempt_timeout).await {
+                    Ok(response) => {
+                        shared.metadata.record_reachability(&address, true);
+                        return Ok(response);
+                    }
+                    Err(refusal) => refusal,
+                };
+                shared.metadata.record_reachability(&address, refusal.is_broker_response());
+                let is_final = options.final_reason == Some(refusal.reason());
+                if is_final || !should_retry(&refusal, options.retry_mode) {
+                    return Err(AdminError::Refused(refusal));
+                }
+                if shared.env.now() >= deadline {
+                    return Err(AdminError::Refused(refusal.explained_by(not_ready)));
+                }
+                if refusal.reason() == reason::NOT_READY {
+                    not_ready = Some(refusal.clone());
+                }
+                last_error = Some(refusal);
+            }
+            let next = backoff.record_failure(&shared.config.retry, &shared.env);
+            if next >= deadline {
+                let refusal =
+                    last_error.unwrap_or_else(|| Refusal::connection("no broker address is known"));
+                return Err(AdminError::Refused(refusal.explained_by(not_ready)));
+            }
+            tokio::time::sleep_until(next).await;
+        }
+    }
+}
+
+fn should_retry(refusal: &Refusal, retry_mode: RetryMode) -> bool {
+    refusal.is_retriable() && (retry_mode == RetryMode::Always || !refusal.may_have_been_written())
+}
+
+/// Makes one attempt. The broker also receives the timeout.
+pub(crate) async fn send(
+    channel: GuardedChannel,
+    path: &'static str,
+    mut request: Request<AnyMessage>,
+    timeout: Duration,
+) -> Result<Response<Bytes>, Refusal> {
+    request.set_timeout(timeout);
+    let mut grpc = Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let call = async {
+        let ready = grpc.ready().await;
+        ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
+        // Wrapped, because `with_timeout` drops the headers.
+        grpc.unary(request, PathAndQuery::from_static(path), RawCodec).await.map(Response::new)
+    };
+    with_timeout(timeout, call).await
+}
+
+pub(crate) fn decode<M: Message + Default>(
+    mut response: Response<Bytes>,
+) -> Result<Response<M>, AdminError> {
+    match M::decode(std::mem::take(response.get_mut())) {
+        Ok(message) => Ok(response.map(|_| message)),
+        Err(error) => {
+            Err(AdminError::Refused(Refusal::from_status(&Status::internal(error.to_string()))))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+
+    #[test]
+    fn change_with_an_unknown_outcome_is_not_retried() {
+        let unknown = Refusal::connection("broken");
+        let certain = Refusal::local(reason::NOT_READY, Code::Unavailable, "starting");
+        let never = Refusal::local(reason::TOPIC_EXISTS, Code::AlreadyExists, "there");
+        assert!(should_retry(&unknown, RetryMode::Always));
+        assert!(!should_retry(&unknown, RetryMode::IfNotApplied));
+        assert!(should_retry(&certain, RetryMode::IfNotApplied));
+        assert!(!should_retry(&never, RetryMode::Always));
+    }
+}

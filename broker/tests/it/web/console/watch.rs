@@ -1,33 +1,14 @@
 //! What the console shows about a group that has stopped making progress, and about clients.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
 
-use highwater_broker::env::{Clock, SystemClock};
 use highwater_broker::{Broker, BrokerOptions};
 use highwater_proto::stall::STALL_MS;
 
 use super::*;
+use crate::clock::SettableClock;
 
-/// The machine's clock, with a wall time that a test can move forward.
-#[derive(Debug, Default)]
-struct SkippingClock {
-    system: SystemClock,
-    skipped_ms: AtomicI64,
-}
-
-impl Clock for SkippingClock {
-    fn monotonic(&self) -> Duration {
-        self.system.monotonic()
-    }
-
-    fn wall_ms(&self) -> i64 {
-        self.system.wall_ms() + self.skipped_ms.load(Ordering::Relaxed)
-    }
-}
-
-async fn start_with_clock(clock: Arc<SkippingClock>) -> WebBroker {
+async fn start_with_clock(clock: Arc<SettableClock>) -> WebBroker {
     let dir = tempfile::tempdir().unwrap();
     let mut config = quick_config(&dir);
     config.web.listen = Some("127.0.0.1:0".into());
@@ -44,7 +25,7 @@ async fn wait_for_text(site: &WebBroker, path: &str, expected: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_is_stuck_while_its_member_does_not_commit_and_stopped_once_it_leaves() {
-    let clock = Arc::<SkippingClock>::default();
+    let clock = Arc::<SettableClock>::default();
     let site = start_with_clock(Arc::clone(&clock)).await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
@@ -59,7 +40,7 @@ async fn group_is_stuck_while_its_member_does_not_commit_and_stopped_once_it_lea
     let mut member = clients.join_with(init).await;
     let assigned = member.assigned(1, 0).await;
     assert!(member.commit(&assigned[0], 1).await.error.is_none());
-    clock.skipped_ms.fetch_add(2 * STALL_MS, Ordering::Relaxed);
+    clock.skip_ms(2 * STALL_MS.unsigned_abs());
     wait_for_text(&site, "/groups/billing", "stuck : the consumer does not commit").await;
     wait_for_text(&site, "/groups", "stuck since 2").await;
     wait_for_text(&site, "/", "billing 2 stuck since 2").await;
@@ -72,7 +53,7 @@ async fn group_is_stuck_while_its_member_does_not_commit_and_stopped_once_it_lea
 
     member.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
     clients.publish("orders", 0, &["d"]).await;
-    clock.skipped_ms.fetch_add(2 * STALL_MS, Ordering::Relaxed);
+    clock.skip_ms(2 * STALL_MS.unsigned_abs());
     wait_for_text(&site, "/groups/billing", "stopped since 2").await;
     wait_for_text(&site, "/groups/billing/delete", "orders 0 3 1 This deletes the group").await;
     let list = site.submit("/groups/billing/delete", "").await;

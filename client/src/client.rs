@@ -124,6 +124,10 @@ impl Client {
                     {
                         return Err(ConnectError::NotLetIn(refusal));
                     }
+                    // Keep the failure that opened the breaker.
+                    Err(refusal) if refusal.reason() == reason::CIRCUIT_OPEN => {
+                        attempts.entry(address.to_string()).or_insert(refusal);
+                    }
                     Err(refusal) => _ = attempts.insert(address.to_string(), refusal),
                 }
             }

@@ -208,7 +208,7 @@ impl Service {
         id: &str,
         deadline: Duration,
     ) -> Result<v1::AskResponse, CallError> {
-        let address = self.internal_address_of(node)?;
+        let address = self.node.internal_address_of(node)?;
         let service = request.service.clone();
         // 0 would mean the default.
         request.timeout_ms = millis(self.time_left(deadline)).max(1);
@@ -393,7 +393,7 @@ impl Service {
         let renewal = v1::RegistryServiceRenewRequest { service, id };
         loop {
             tokio::time::sleep(delay).await;
-            let renewed = self.retry_until_leader(|| self.renew_at_leader(&renewal)).await;
+            let renewed = self.node.retry_at_leader(|| self.renew_at_leader(&renewal)).await;
             let outcome = match renewed {
                 Err(error) if error.reason() == "UNKNOWN_INSTANCE" => {
                     self.node.register_instance(instance.clone()).await.map_err(CallError::from)

@@ -145,7 +145,7 @@ impl Service {
         let (topic, partition) = (AUDIT_TOPIC.to_owned(), Some(0));
         let request = v1::ProduceRequest { topic, partition, batch, ..Default::default() };
         let write = || self.produce_at_leader(in_flight, request.clone(), BatchOrigin::Internal);
-        self.retry_until_leader(write).await.map(drop)
+        self.node.retry_at_leader(write).await.map(drop)
     }
 
     async fn create_audit_topic(&self) -> Result<(), BrokerError> {

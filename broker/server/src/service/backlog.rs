@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::{GroupRange, MeasureBacklogsRequest};
 use highwater_proto::v1;
 
@@ -15,7 +16,6 @@ use super::{Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
-use crate::join::join_all;
 use crate::replica::{PartitionHandle, TRANSACTIONS_LEVEL, Visibility};
 use crate::transactions::{PAGE_MAX, UNFINISHED_STATES};
 
@@ -133,7 +133,7 @@ impl Service {
         if leader == self.node.id() {
             return self.measure_here(request).await.ok();
         }
-        let address = self.internal_address_of(leader).ok()?;
+        let address = self.node.internal_address_of(leader).ok()?;
         Some(self.calls.measure_backlogs(&address, request).await.ok()?.backlogs)
     }
 

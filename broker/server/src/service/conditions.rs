@@ -2,6 +2,7 @@
 //! apply to, and claims fences. The leader evaluates them (`replica/core/conditions.rs`).
 
 use bytes::Bytes;
+use futures::future::join_all;
 use highwater_proto::batch::BatchHeader;
 use highwater_proto::conditions::{SeveralPartitions, check_name, common_partition};
 use highwater_proto::partitioner::partition_for_key;
@@ -17,7 +18,6 @@ use super::{
 };
 use crate::access::{Principal, Resource, Right};
 use crate::error::{BrokerError, ConditionError, check_feature_level};
-use crate::join::join_all;
 use crate::net::InFlight;
 use crate::replica::{
     CONDITIONS_LEVEL, Expectations, FINGERPRINTS_LEVEL, stamp_fingerprint, stamp_idempotency_key,
@@ -121,7 +121,7 @@ impl Service {
         let mut sends = Vec::with_capacity(requests.len());
         for request in requests {
             let attempt = move || self.produce_if_at_leader(in_flight, request.clone(), required);
-            sends.push(self.retry_until_leader(attempt));
+            sends.push(self.node.retry_at_leader(attempt));
         }
         with_deferred_inputs(join_all(sends)).await
     }
@@ -173,13 +173,10 @@ impl Service {
             conditions: Some(required.conditions.clone()),
             topic_id: required.topic_id.clone(),
         };
-        let leader = match self.produce_if_here(in_flight, request.clone()).await {
-            Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
-                leader
-            }
-            outcome => return Ok(outcome?),
+        let address = match self.produce_if_here(in_flight, request.clone()).await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
         };
-        let address = self.internal_address_of(leader)?;
         self.calls.forward_conditional_produce(&address, request).await.map_err(from_leader)
     }
 
@@ -224,20 +221,17 @@ impl Service {
         if self.throttle_publish(principal, request.encoded_len() as u64).await?.is_throttled() {
             self.reauthorize(principal, Right::Publish, topic)?;
         }
-        self.retry_until_leader(|| self.claim_fence_at_leader(request)).await
+        self.node.retry_at_leader(|| self.claim_fence_at_leader(request)).await
     }
 
     async fn claim_fence_at_leader(
         &self,
         request: &v1::ClaimFenceRequest,
     ) -> Result<v1::ClaimFenceResponse, CallError> {
-        let leader = match self.claim_fence_here(request).await {
-            Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
-                leader
-            }
-            outcome => return Ok(outcome?),
+        let address = match self.claim_fence_here(request).await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
         };
-        let address = self.internal_address_of(leader)?;
         self.calls.forward_claim_fence(&address, request.clone()).await.map_err(from_leader)
     }
 

@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 use highwater_proto::coverage::Coverage;
 use highwater_proto::v1;
 
-use super::{DescribeFor, GroupKind, NodeId, Service, SharedView, offset_range};
+use super::{DescribeFor, GroupKind, NodeId, Service, offset_range};
+use crate::cluster::SharedView;
 use crate::error::BrokerError;
 use crate::groups::OFFSETS_TOPIC;
 

@@ -137,7 +137,7 @@ impl Service {
         let positions: Vec<(u32, LogPosition)> = stream::iter(partitions)
             .map(|partition| async move {
                 let resolve = || self.resolve_position(topic, &found.id, partition, position);
-                Ok::<_, CallError>((partition, self.retry_until_leader(resolve).await?))
+                Ok::<_, CallError>((partition, self.node.retry_at_leader(resolve).await?))
             })
             .buffered(LOOKUP_CONCURRENCY)
             .try_collect()

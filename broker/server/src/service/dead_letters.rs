@@ -32,6 +32,8 @@ use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::queues::letters_done;
 
+/// What errors call the recipient of a request for offsets.
+const COORDINATOR: &str = "the group coordinator";
 /// The most letters in one step of a list, and the most ranges in a request.
 const LISTED_MAX: usize = 1_000;
 /// After this time, a step leaves the remaining letters to the next.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::deletion::Deletion;
 use highwater_proto::internal::{
     PreviewRetentionRequest, PreviewRetentionResponse, RetentionPreview,
@@ -15,7 +16,6 @@ use super::{NodeId, Service, TopicView};
 use crate::access::{Principal, Resource};
 use crate::cluster::GroupId;
 use crate::cluster::topic_config::TopicConfig;
-use crate::join::join_all;
 
 /// Records that expire within this time count as deleted. Otherwise a retention of a few seconds
 /// would look harmless on a topic that was just written. It also covers the time that the user
@@ -95,7 +95,8 @@ impl Service {
         if node == self.node.id() {
             return Some(self.preview_retention_here(&request).await);
         }
-        let address = self.internal_address_of(node).ok().filter(|_| self.node.is_alive(node))?;
+        let address =
+            self.node.internal_address_of(node).ok().filter(|_| self.node.is_alive(node))?;
         let response = self.calls.preview_retention(&address, request);
         tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()
     }

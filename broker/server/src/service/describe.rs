@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::{internal, v1};
 
 use super::{Service, wire_offset};
@@ -14,7 +15,6 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::complete;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, PartitionView, SharedView, TopicView};
 use crate::error::BrokerError;
-use crate::join::join_all;
 use crate::replica::{PartitionHandle, PartitionStatus};
 
 /// Timeout for a node's response.
@@ -171,7 +171,7 @@ impl Service {
         }
         let alive = by_node.into_iter().filter(|(node, _)| self.node.is_alive(*node));
         let requests = alive.map(|(node, group_ids)| async move {
-            let address = self.internal_address_of(node).ok()?;
+            let address = self.node.internal_address_of(node).ok()?;
             let wants_ends = purpose == DescribeFor::EndOffsets;
             let request = internal::GetPartitionsRequest { group_ids, wants_ends };
             let response = self.calls.get_partitions(&address, request);
@@ -202,7 +202,7 @@ impl Service {
         let view = self.node.shared_view();
         let others = view.nodes.keys().filter(|node| **node != self.node.id());
         let requests = others.filter(|node| self.node.is_alive(**node)).map(|node| async move {
-            let address = self.internal_address_of(*node).ok()?;
+            let address = self.node.internal_address_of(*node).ok()?;
             let group_ids = vec![METADATA_GROUP];
             let request = internal::GetPartitionsRequest { group_ids, wants_ends: false };
             let response = self.calls.get_partitions(&address, request);

@@ -72,19 +72,15 @@ impl Service {
         &self,
         request: &v1::FindEpochRequest,
     ) -> Result<v1::FindEpochResponse, CallError> {
-        self.retry_until_leader(|| async {
-            let leader = match self.find_epoch_here(request).await {
-                Err(BrokerError::NotLeader { leader: Some(leader) })
-                    if leader != self.node.id() =>
-                {
-                    leader
-                }
-                outcome => return Ok(outcome?),
-            };
-            let address = self.internal_address_of(leader)?;
-            self.calls.forward_find_epoch(&address, request.clone()).await.map_err(from_peer)
-        })
-        .await
+        self.node
+            .retry_at_leader(|| async {
+                let address = match self.find_epoch_here(request).await {
+                    Ok(response) => return Ok(response),
+                    Err(error) => self.node.forwarding_address(error)?,
+                };
+                self.calls.forward_find_epoch(&address, request.clone()).await.map_err(from_peer)
+            })
+            .await
     }
 
     /// Finds an epoch in a partition that this node leads.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::NodeId;
+use crate::cluster::forwarding::AttemptError;
 use crate::cluster::peer::PeerError;
 use crate::error::{BrokerError, CapacityLimit, ConditionError};
 
@@ -17,6 +18,12 @@ pub(crate) enum CallError {
     /// Another node's error, relayed unchanged.
     #[error("{message}")]
     Remote { reason: String, message: String, metadata: BTreeMap<String, String> },
+}
+
+impl AttemptError for CallError {
+    fn reason(&self) -> &str {
+        Self::reason(self)
+    }
 }
 
 impl CallError {

@@ -355,7 +355,7 @@ impl Service {
         {
             return Ok(response);
         }
-        self.retry_until_leader(|| self.fetch_at_leader(request, isolation)).await
+        self.node.retry_at_leader(|| self.fetch_at_leader(request, isolation)).await
     }
 
     /// Fetches committed records that the broker itself inspects and drops, without authorization.
@@ -387,13 +387,10 @@ impl Service {
         request: &v1::FetchRequest,
         isolation: Isolation,
     ) -> Result<FetchOutput, CallError> {
-        let leader = match self.fetch_here(request, isolation).await {
-            Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
-                leader
-            }
-            outcome => return Ok(outcome?),
+        let address = match self.fetch_here(request, isolation).await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
         };
-        let address = self.internal_address_of(leader)?;
         self.fetch_forwarded(&address, request, isolation).await
     }
 

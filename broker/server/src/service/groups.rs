@@ -208,7 +208,7 @@ impl Service {
             Err(CallError::Local(BrokerError::NotCoordinator { leader: Some(leader) }))
                 if leader != self.node.id() =>
             {
-                forward(self.internal_address_of(leader)?).await.map_err(from_peer)
+                forward(self.node.internal_address_of(leader)?).await.map_err(from_peer)
             }
             outcome => outcome,
         }

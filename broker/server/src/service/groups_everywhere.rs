@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::future::join_all;
 use highwater_proto::{internal, v1};
 
-use super::{Service, SharedView};
-use crate::cluster::NodeId;
+use super::Service;
 use crate::cluster::peer::PeerError;
+use crate::cluster::{NodeId, SharedView};
 use crate::error::BrokerError;
 use crate::groups::{Activity, DescribedGroup, GroupStatus, GroupType, OFFSETS_TOPIC};
-use crate::join::join_all;
 
 /// The most groups that a node describes in response to a query by topic.
 const DESCRIBED_MAX: usize = 100;
@@ -130,7 +130,7 @@ impl Service {
     {
         let others = view.nodes.keys().copied().filter(|node| *node != self.node.id());
         let requests = others.map(|node| {
-            let response = self.internal_address_of(node).map(&query);
+            let response = self.node.internal_address_of(node).map(&query);
             async move {
                 let found = match (self.node.is_alive(node), response) {
                     (true, Ok(response)) => {

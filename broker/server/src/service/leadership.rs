@@ -43,7 +43,7 @@ impl Service {
         request: &v1::TransferLeadershipRequest,
     ) -> Result<NodeId, CallError> {
         self.authorize_on_cluster(principal).await?;
-        self.retry_until_leader(|| self.transfer(request)).await
+        self.node.retry_at_leader(|| self.transfer(request)).await
     }
 
     /// Hands the `wanted` partitions to their preferred leaders. `None` selects all, and then the
@@ -102,7 +102,7 @@ impl Service {
         }
         let topic = name.to_owned();
         let request = v1::TransferLeadershipRequest { topic, partition, to_node_id: preferred };
-        match self.retry_until_leader(|| self.transfer(&request)).await {
+        match self.node.retry_at_leader(|| self.transfer(&request)).await {
             Ok(_) => Ok(Election::Elected),
             // The replica has just become unreachable, or does not vote yet.
             Err(error) if ["TIMEOUT", "INVALID_ARGUMENT"].contains(&error.reason()) => {
@@ -139,7 +139,7 @@ impl Service {
         let target = if leader == self.node.id() {
             self.transfer_here(group_id, to_node_id).await?
         } else {
-            let address = self.internal_address_of(leader)?;
+            let address = self.node.internal_address_of(leader)?;
             let transfer = internal::TransferGroupRequest { group_id, to_node_id };
             self.calls.transfer_group(&address, transfer).await.map_err(from_peer)?.to_node_id
         };

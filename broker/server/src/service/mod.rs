@@ -103,85 +103,85 @@ mod visible_cluster;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use highwater_proto::v1;
 use tokio::sync::watch;
 
-pub(crate) use actions::Action;
-pub(crate) use append::{
+pub(crate) use self::actions::Action;
+pub(crate) use self::append::{
     AppendMode, BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT, produce_timeout,
 };
-pub(crate) use ask::RegisteredInstance;
-pub(crate) use authenticate::TLS_REQUIRED;
-pub(crate) use authorize::PublishCache;
-pub(crate) use conditions::RequestConditions;
-pub(crate) use configs::{ConfigChange, ConfigKind, ConfigResource, ListChange, RateSetting};
-pub(crate) use cursor::{CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice};
-pub(crate) use dead_letters::{LetterCounts, ReturnedLetters, add_letter_outcome};
-pub(crate) use decode::memory_bytes;
-pub(crate) use describe::{DescribeFor, offset_range, replication_factor};
-pub(crate) use epochs::EpochQuery;
-pub(crate) use error::{CallError, error_details, is_transient_error};
-pub use fault_hook::{AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, FaultHook, FaultPoint};
-pub(crate) use features::{FeatureUpdateError, Features};
-pub(crate) use group_reports::{ConsumptionState, GroupReport, PartitionReport};
-pub(crate) use group_session::GroupSession;
-pub(crate) use groups_everywhere::{GatheredResults, GroupKind};
-pub(crate) use health::{Health, Severity};
-pub(crate) use isolation::Isolation;
-pub(crate) use kafka_members::{HeartbeatError, JoinError};
-pub(crate) use kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
-pub(crate) use kafka_transactions::AddPartitionsError;
-pub(crate) use leadership::Election;
-pub(crate) use ordered::OrderedLanes;
-pub(crate) use outages::DeadNode;
-pub(crate) use partitioning::PublishError;
-use passwords::Passwords;
-pub(crate) use permissions::check_rule;
-pub(crate) use poll::{FetchTarget, PollBounds, PollMode, PolledPartition};
-pub(crate) use positions::{FoundOffset, OffsetQuery};
-pub(crate) use produce::{PublishPermit, Published};
-pub(crate) use progress::{Backlog, Lag, Progress, Rate, Total};
-pub(crate) use provider::Provider;
-pub(crate) use queues::{
+pub(crate) use self::ask::RegisteredInstance;
+use self::audit_queue::AuditQueue;
+pub(crate) use self::authenticate::TLS_REQUIRED;
+pub(crate) use self::authorize::PublishCache;
+pub(crate) use self::conditions::RequestConditions;
+pub(crate) use self::configs::{ConfigChange, ConfigKind, ConfigResource, ListChange, RateSetting};
+pub(crate) use self::cursor::{CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice};
+pub(crate) use self::dead_letters::{LetterCounts, ReturnedLetters, add_letter_outcome};
+pub(crate) use self::decode::memory_bytes;
+pub(crate) use self::describe::{DescribeFor, offset_range, replication_factor};
+pub(crate) use self::epochs::EpochQuery;
+pub(crate) use self::error::{CallError, error_details, is_transient_error};
+pub use self::fault_hook::{
+    AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, FaultHook, FaultPoint,
+};
+pub(crate) use self::features::{FeatureUpdateError, Features};
+pub(crate) use self::group_reports::{ConsumptionState, GroupReport, PartitionReport};
+pub(crate) use self::group_session::GroupSession;
+pub(crate) use self::groups_everywhere::{GatheredResults, GroupKind};
+pub(crate) use self::health::{Health, Severity};
+pub(crate) use self::isolation::Isolation;
+pub(crate) use self::kafka_members::{HeartbeatError, JoinError};
+pub(crate) use self::kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
+pub(crate) use self::kafka_transactions::AddPartitionsError;
+pub(crate) use self::leadership::Election;
+pub(crate) use self::ordered::OrderedLanes;
+pub(crate) use self::outages::DeadNode;
+pub(crate) use self::partitioning::PublishError;
+use self::passwords::Passwords;
+pub(crate) use self::permissions::check_rule;
+pub(crate) use self::poll::{FetchTarget, PollBounds, PollMode, PolledPartition};
+pub(crate) use self::positions::{FoundOffset, OffsetQuery};
+pub(crate) use self::produce::{PublishPermit, Published};
+pub(crate) use self::progress::{Backlog, Lag, Progress, Rate, Total};
+pub(crate) use self::provider::Provider;
+pub(crate) use self::queues::{
     SettleFailure, WorkEvent, WorkSession, check_settle_delay, summarize as summarize_queue,
 };
-pub(crate) use quotas::format_quota;
-pub(crate) use reassignments::{MovingTopic, Reassignment};
-pub(crate) use responders::ResponderSession;
-pub(crate) use scan::{Page, PageBounds, ScanDirection};
-pub(crate) use schema_decoding::{
+use self::quota_buckets::QuotaBuckets;
+pub(crate) use self::quotas::format_quota;
+pub(crate) use self::reassignments::{MovingTopic, Reassignment};
+use self::request_limits::RequestLimits;
+pub(crate) use self::responders::ResponderSession;
+use self::responders::Responders;
+pub(crate) use self::scan::{Page, PageBounds, ScanDirection};
+pub(crate) use self::schema_decoding::{
     CHUNK_BYTES_DEFAULT, Decoded, DecodedChunk, DecodedRecord, SchemaDecoder, SchemaSource,
 };
-pub(crate) use sessions::NewSession;
-pub(crate) use share::{
+pub(crate) use self::sessions::NewSession;
+pub(crate) use self::share::{
     Acknowledgement, PartitionAcknowledgements, ShareConnection, ShareFetchBounds, ShareOffset,
     ShareOutcome, SharePartition, SharePartitionError, SharePartitionOutcome, ShareRequest,
     ShareSessionError, ShareTopicOffsets,
 };
-pub(crate) use statistics::{
+pub(crate) use self::statistics::{
     ClientStatistics, GroupStatistics, NodeStatistics, SAMPLE_INTERVAL, Statistics, Throughput,
     TopicOrder,
 };
-pub(crate) use tail::Tail;
-pub(crate) use throttle::{QueuePosition, Throttle};
-pub(crate) use topic_creation::NewTopic;
-pub(crate) use topic_lookup::TopicIdError;
-pub(crate) use topic_permissions::KAFKA_CALL;
-pub(crate) use topics::{UpdatePlan, summary};
-pub(crate) use transaction_offsets::KafkaTransactionOffsets;
-pub(crate) use transactions::TransactionPermit;
-pub(crate) use users::INVALID_CREDENTIAL;
-pub(crate) use visible_cluster::VisibleCluster;
-
-use self::audit_queue::AuditQueue;
-use self::quota_buckets::QuotaBuckets;
-use self::request_limits::RequestLimits;
-use self::responders::Responders;
+pub(crate) use self::tail::Tail;
+pub(crate) use self::throttle::{QueuePosition, Throttle};
+pub(crate) use self::topic_creation::NewTopic;
+pub(crate) use self::topic_lookup::TopicIdError;
+pub(crate) use self::topic_permissions::KAFKA_CALL;
+pub(crate) use self::topics::{UpdatePlan, summary};
+pub(crate) use self::transaction_offsets::KafkaTransactionOffsets;
+pub(crate) use self::transactions::TransactionPermit;
+pub(crate) use self::users::INVALID_CREDENTIAL;
+pub(crate) use self::visible_cluster::VisibleCluster;
 use crate::budget::ReadLimits;
+use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
-use crate::cluster::{Node, SharedView};
 pub(crate) use crate::cluster::{
     NodeId, NodeView, PartitionView, ReassignError, ReplicaSet, ReplicaStates, TopicView,
     topic_config,
@@ -207,12 +207,6 @@ pub(crate) use crate::transactions::{Enlist, Protocol};
 
 /// The limit on record bytes in a response. A larger batch or record is sent alone.
 pub(crate) const FETCH_BYTES_MAX: u64 = 3 << 20;
-
-/// How long a request that any node accepts waits for a leader before it fails.
-pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
-
-/// Maximum interval between attempts to find a leader. A metadata change ends it early.
-const LEADER_WAIT_STEP: Duration = Duration::from_millis(100);
 
 /// The state and operations that all protocols of a broker share.
 pub(crate) struct Service {
@@ -367,14 +361,6 @@ impl Service {
         &self.config.node.rack
     }
 
-    /// Returns the address of a node's internal listener.
-    pub(super) fn internal_address_of(&self, node: NodeId) -> Result<String, BrokerError> {
-        let view = self.node.shared_view();
-        view.nodes.get(&node).map(|node| node.internal_address.clone()).ok_or_else(|| {
-            BrokerError::NotReady { why: format!("node {node} is not in this node's metadata yet") }
-        })
-    }
-
     /// Runs the fault hook, which only tests install.
     pub(crate) fn check_fault(&self, point: FaultPoint, topic: &str) -> Result<(), BrokerError> {
         self.fault_hook.as_ref().map_or(Ok(()), |hook| hook(point, topic))
@@ -411,40 +397,6 @@ impl Service {
     pub(super) fn next_partition(&self, partitions: usize) -> u32 {
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX).max(1);
         self.next_partition.fetch_add(1, Ordering::Relaxed) % partitions
-    }
-
-    /// Retries `attempt` for up to [`LEADER_WAIT_MAX`] while it fails with `NOT_LEADER`. Such a
-    /// failure must have had no effect.
-    pub(super) async fn retry_until_leader<T, F>(
-        &self,
-        attempt: impl Fn() -> F,
-    ) -> Result<T, CallError>
-    where
-        F: Future<Output = Result<T, CallError>>,
-    {
-        let mut views = self.node.watch_shared_view();
-        let give_up_at = self.clock.monotonic() + LEADER_WAIT_MAX;
-        loop {
-            views.mark_unchanged();
-            let error = match attempt().await {
-                Err(error) if error.is_not_leader() => error,
-                done => return done,
-            };
-            if self.clock.monotonic() >= give_up_at {
-                return Err(error);
-            }
-            wait_for_change(&mut views).await;
-        }
-    }
-}
-
-/// Waits briefly for a metadata change. The wait is bounded because leadership can move without
-/// one.
-async fn wait_for_change(views: &mut watch::Receiver<Arc<SharedView>>) {
-    // Every outcome leads to a retry. Sleep if the channel is closed, so that the caller does not
-    // spin.
-    if let Ok(Err(_)) = tokio::time::timeout(LEADER_WAIT_STEP, views.changed()).await {
-        tokio::time::sleep(LEADER_WAIT_STEP).await;
     }
 }
 

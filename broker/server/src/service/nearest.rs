@@ -8,12 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal;
 
 use super::describe::DescribeFor;
 use super::{FetchTarget, Service};
 use crate::cluster::{GroupId, NodeId};
-use crate::join::join_all;
 use crate::replica::PartitionHandle;
 
 /// Interval between checks that a partition is read from the right replica.
@@ -70,7 +70,7 @@ impl Service {
                     self.led_partitions_here(group_ids.into_iter(), DescribeFor::Health).await;
                 return led.into_iter().map(|(group, state)| (group, state.in_sync)).collect();
             }
-            let Ok(address) = self.internal_address_of(leader) else { return Vec::new() };
+            let Ok(address) = self.node.internal_address_of(leader) else { return Vec::new() };
             let request = internal::GetPartitionsRequest { group_ids, wants_ends: false };
             let response = self.calls.get_partitions(&address, request);
             let Ok(Ok(response)) = tokio::time::timeout(RESPONSE_TIMEOUT, response).await else {

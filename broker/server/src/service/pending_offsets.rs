@@ -46,7 +46,7 @@ impl Service {
             if coordinator == self.node.id() {
                 return self.pending_offsets_here(request).await.ok();
             }
-            let address = self.internal_address_of(coordinator).ok()?;
+            let address = self.node.internal_address_of(coordinator).ok()?;
             self.calls.list_pending_offsets(&address, request).await.ok()
         };
         let Ok(Some(listed)) = tokio::time::timeout(RESPONSE_TIMEOUT, listing).await else {

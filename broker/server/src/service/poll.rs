@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use highwater_proto::v1;
 
@@ -17,7 +17,6 @@ use super::quota_buckets::Limit;
 use super::{FaultPoint, NodeId, QueuePosition, Service, Throttle};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::join::join_all;
 use crate::replica::{AbortedTransaction, EpochEnd, PartitionHandle, Source, Visibility, Visible};
 
 /// Records within this distance of the log end are assumed to be in memory. Other reads may wait

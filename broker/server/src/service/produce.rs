@@ -7,6 +7,7 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use highwater_proto::batch::Compression;
 use highwater_proto::v1;
 use prost::Message;
@@ -21,7 +22,6 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::fingerprint::Fingerprint;
-use crate::join::join_all;
 use crate::net::{ByteBudget, InFlight};
 use crate::replica::{CONDITIONS_LEVEL, stamp_fingerprint};
 use crate::traces;
@@ -191,7 +191,7 @@ impl Service {
                 let produced = requests.map(|one| async move {
                     let attempt =
                         || self.produce_at_leader(in_flight, one.clone(), BatchOrigin::Native);
-                    self.retry_until_leader(attempt).await
+                    self.node.retry_at_leader(attempt).await
                 });
                 with_deferred_inputs(join_all(produced)).await
             }
@@ -228,13 +228,10 @@ impl Service {
     ) -> Result<v1::ProduceResponse, CallError> {
         let here =
             self.produce_here(in_flight, request.clone(), String::new(), origin, AppendMode::Plain);
-        let leader = match here.await {
-            Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
-                leader
-            }
-            outcome => return Ok(outcome?),
+        let address = match here.await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
         };
-        let address = self.internal_address_of(leader)?;
         match self.calls.forward_produce(&address, request).await {
             Ok(response) => {
                 for ack in &response.acks {

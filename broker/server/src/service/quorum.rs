@@ -14,14 +14,18 @@ impl Service {
         principal: &Principal,
     ) -> Result<DescribeQuorumResponse, CallError> {
         self.authorize(principal, Right::See, Resource::Cluster)?;
-        self.retry_until_leader(|| async {
-            let leader = self.node.quorum_reporter()?;
-            if leader == self.node.id() {
-                return Ok(self.node.describe_led_quorum().await?);
-            }
-            let address = self.internal_address_of(leader)?;
-            self.calls.describe_quorum(&address, DescribeQuorumRequest {}).await.map_err(from_peer)
-        })
-        .await
+        self.node
+            .retry_at_leader(|| async {
+                let leader = self.node.quorum_reporter()?;
+                if leader == self.node.id() {
+                    return Ok(self.node.describe_led_quorum().await?);
+                }
+                let address = self.node.internal_address_of(leader)?;
+                self.calls
+                    .describe_quorum(&address, DescribeQuorumRequest {})
+                    .await
+                    .map_err(from_peer)
+            })
+            .await
     }
 }

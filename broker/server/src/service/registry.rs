@@ -37,7 +37,7 @@ impl Service {
         request: &v1::RegistryServiceRenewRequest,
     ) -> Result<v1::RegistryServiceRenewResponse, CallError> {
         self.authorize(principal, Right::Consume, Resource::Group(&request.service))?;
-        self.retry_until_leader(|| self.renew_at_leader(request)).await
+        self.node.retry_at_leader(|| self.renew_at_leader(request)).await
     }
 
     pub(crate) async fn deregister_instance(
@@ -99,11 +99,10 @@ impl Service {
         &self,
         request: &v1::RegistryServiceRenewRequest,
     ) -> Result<v1::RegistryServiceRenewResponse, CallError> {
-        let leader = match self.renew_here(request) {
-            Err(BrokerError::NotLeader { leader: Some(leader) }) => leader,
-            outcome => return Ok(outcome?),
+        let address = match self.renew_here(request) {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
         };
-        let address = self.internal_address_of(leader)?;
         self.calls.forward_renew(&address, request.clone()).await.map_err(from_peer)
     }
 

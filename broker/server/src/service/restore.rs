@@ -30,7 +30,7 @@ impl Service {
         request: &v1::TopicServiceRestoreRequest,
     ) -> Result<v1::TopicServiceRestoreResponse, CallError> {
         self.authorize_restore(principal, &request.name).await?;
-        self.retry_until_leader(|| self.restore_at_leader(in_flight, request)).await
+        self.node.retry_at_leader(|| self.restore_at_leader(in_flight, request)).await
     }
 
     async fn restore_at_leader(
@@ -38,13 +38,10 @@ impl Service {
         in_flight: &InFlight,
         request: &v1::TopicServiceRestoreRequest,
     ) -> Result<v1::TopicServiceRestoreResponse, CallError> {
-        let leader = match self.restore_here(in_flight, request).await {
-            Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
-                leader
-            }
-            outcome => return Ok(outcome?),
+        let address = match self.restore_here(in_flight, request).await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
         };
-        let address = self.internal_address_of(leader)?;
         self.calls.forward_restore(&address, request.clone()).await.map_err(from_leader)
     }
 

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::GetPartitionsRequest;
 
 use super::Service;
 use crate::cluster::{GroupId, NodeId};
 use crate::groups::{AssignedPartition, OwnedPartition};
-use crate::join::join_all;
 
 /// Timeout for leaders to report their log start offsets. Without a response, the member discovers
 /// the gap when it reads, and has to retry.
@@ -58,7 +58,7 @@ impl Service {
         }
         let alive = elsewhere.into_iter().filter(|(node, _)| self.node.is_alive(*node));
         let requests = alive.map(|(node, group_ids)| async move {
-            let address = self.internal_address_of(node).ok()?;
+            let address = self.node.internal_address_of(node).ok()?;
             let request = GetPartitionsRequest { group_ids, wants_ends: false };
             let response = self.calls.get_partitions(&address, request);
             tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()

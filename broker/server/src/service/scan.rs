@@ -13,6 +13,7 @@ use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 use prost::Message;
 
+use self::step::Step;
 use super::Service;
 use super::cursor::{Cursor, LogPosition};
 use super::error::CallError;
@@ -20,7 +21,6 @@ use super::quota_buckets::Limit;
 use super::schema_decoding::{DecodedRecord, SchemaDecoder};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
-use step::Step;
 
 /// Partitions that are read concurrently.
 const READ_CONCURRENCY: usize = 8;

@@ -15,14 +15,14 @@ use highwater_proto::schema::{Framed, KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER};
 use highwater_proto::v1;
 use highwater_schemas::SchemaType;
 
+pub(crate) use self::resolve::SchemaDecoder;
+use self::resolve::{Registration, Resolution, Resolutions};
 use super::Service;
 use super::decode::memory_bytes;
 use crate::access::Principal;
 use crate::budget::{ReadLimits, Reservation, UNRESERVED_BYTES_MAX};
 use crate::env::Clock;
 use crate::error::BrokerError;
-pub(crate) use resolve::SchemaDecoder;
-use resolve::{Registration, Resolution, Resolutions};
 
 /// A chunk size at which ordinary records need no reservation.
 pub(crate) const CHUNK_BYTES_DEFAULT: usize = UNRESERVED_BYTES_MAX / 2;

@@ -16,11 +16,12 @@ use prost::Message;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::Service;
 use super::cursor::{Cursor, PartitionSlice, SLICE_BYTES_MAX};
 use super::error::CallError;
 use super::throttle::PrepaidQuota;
-use super::{Service, SharedView};
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::SharedView;
 use crate::error::BrokerError;
 use crate::replica::Source;
 

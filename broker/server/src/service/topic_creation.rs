@@ -66,7 +66,11 @@ impl TopicCreation<'_> {
         match &created {
             Ok(_) => self.audit_created(),
             // Without a metadata majority, the rejection cannot be recorded either.
-            Err(BrokerError::TopicExists { .. } | BrokerError::NotReady { .. }) => {}
+            Err(
+                BrokerError::TopicExists { .. }
+                | BrokerError::NotReady { .. }
+                | BrokerError::OutcomeUnknown { .. },
+            ) => {}
             Err(error) => self.reject(&error.to_string()).await,
         }
         created

@@ -88,7 +88,7 @@ impl Service {
         request: &v1::TopicServiceTrimRequest,
     ) -> Result<v1::TopicServiceTrimResponse, CallError> {
         self.authorize_trim(principal, &request.name).await?;
-        self.retry_until_leader(|| self.trim_at_leader(request)).await
+        self.node.retry_at_leader(|| self.trim_at_leader(request)).await
     }
 
     /// Trims partitions that this node leads, and returns the new start of each.
@@ -118,13 +118,10 @@ impl Service {
         &self,
         request: &v1::TopicServiceTrimRequest,
     ) -> Result<v1::TopicServiceTrimResponse, CallError> {
-        let leader = match self.trim_here(request).await {
-            Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
-                leader
-            }
-            outcome => return Ok(outcome?),
+        let address = match self.trim_here(request).await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
         };
-        let address = self.internal_address_of(leader)?;
         self.calls.forward_trim(&address, request.clone()).await.map_err(from_peer)
     }
 

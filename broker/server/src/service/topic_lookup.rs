@@ -9,10 +9,10 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use uuid::Uuid;
 
-use super::{Service, SharedView, TopicView};
+use super::{Service, TopicView};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::check_topic_name;
+use crate::cluster::{SharedView, check_topic_name};
 use crate::error::BrokerError;
 
 /// Operations that Kafka allows by topic ID even where DESCRIBE is denied.

@@ -8,8 +8,9 @@ use highwater_proto::v1;
 use tokio_stream::wrappers::WatchStream;
 
 use super::topic_config::TopicConfig;
-use super::{NodeId, NodeView, PartitionView, ReplicaStates, Service, SharedView, TopicView};
+use super::{NodeId, NodeView, PartitionView, ReplicaStates, Service, TopicView};
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::SharedView;
 use crate::error::BrokerError;
 
 /// Returns the address at which the caller reaches a node, which depends on its listener.

@@ -13,8 +13,9 @@ use highwater_proto::v1::{self, DeadLetterAction, position::At};
 use prost::Message as _;
 use ring::digest::{Context, SHA256};
 
-use super::{Outcome, Request, ReturnedLetters, STEP_TIME_MAX};
+use super::{COORDINATOR, Outcome, Request, ReturnedLetters, STEP_TIME_MAX};
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::forwarding::RetryMode;
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::groups::requeue_group_of;
@@ -93,7 +94,9 @@ impl Service {
         }
         let committed = match self.queue(&request.group, 0).is_ok() {
             true => {
-                self.retry_until_coordinator(|| self.fetch_offsets_anywhere(&request.group))
+                self.node
+                    .retries(RetryMode::Read(COORDINATOR), None)
+                    .run(|| self.fetch_offsets_anywhere(&request.group))
                     .await?
                     .offsets
             }

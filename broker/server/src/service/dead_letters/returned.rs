@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
+use super::COORDINATOR;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::forwarding::RetryMode;
 use crate::error::BrokerError;
 use crate::groups::{RETURNED_BYTES_MAX, ReturnedOffsets, requeue_group_of};
-use crate::service::{
-    CallError, Isolation, LEADER_WAIT_MAX, LEADER_WAIT_STEP, Service, TopicView, offset_range,
-};
+use crate::service::{CallError, Isolation, Service, TopicView, offset_range};
 
 /// Topics whose state is fetched concurrently.
 const LOOKUP_CONCURRENCY: usize = 32;
@@ -196,7 +196,10 @@ impl Service {
         });
         let group = requeue_group_of(&returned.topic);
         let request = v1::CommitOffsetsRequest { group, offsets: offsets.collect() };
-        self.retry_until_coordinator(|| self.commit_offsets_anywhere(request.clone())).await
+        self.node
+            .retries(RetryMode::IdempotentWrite(COORDINATOR), None)
+            .run(|| self.commit_offsets_anywhere(request.clone()))
+            .await
     }
 
     pub(super) async fn fetch_returned(
@@ -204,7 +207,11 @@ impl Service {
         topic: &TopicView,
     ) -> Result<ReturnedLetters, CallError> {
         let group = requeue_group_of(&topic.name);
-        let fetched = self.retry_until_coordinator(|| self.fetch_offsets_anywhere(&group)).await?;
+        let fetched = self
+            .node
+            .retries(RetryMode::Read(COORDINATOR), None)
+            .run(|| self.fetch_offsets_anywhere(&group))
+            .await?;
         // Offsets in an earlier topic of this name do not apply.
         let committed = fetched.offsets.iter().filter(|it| it.topic_id == topic.id);
         let by_partition =
@@ -214,25 +221,5 @@ impl Service {
             topic_id: topic.id.clone(),
             by_partition: by_partition.collect(),
         })
-    }
-
-    /// Repeats an idempotent call while the group has no coordinator.
-    pub(super) async fn retry_until_coordinator<T, F>(
-        &self,
-        attempt: impl Fn() -> F,
-    ) -> Result<T, CallError>
-    where
-        F: Future<Output = Result<T, CallError>>,
-    {
-        let give_up_at = self.clock.monotonic() + LEADER_WAIT_MAX;
-        loop {
-            match attempt().await {
-                Err(error)
-                    if matches!(error.reason(), "NOT_COORDINATOR" | "NOT_READY")
-                        && self.clock.monotonic() < give_up_at => {}
-                outcome => return outcome,
-            }
-            tokio::time::sleep(LEADER_WAIT_STEP).await;
-        }
     }
 }

@@ -11,6 +11,7 @@ use highwater_proto::v1::{self, position::At};
 use super::{DeadLetterRole, parse_offset, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::forwarding::prerequisite_failed;
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{Node, QueueRetention, QueueSettings, QueueView, TopicView};
 use crate::error::{BrokerError, QueueErrorKind};
@@ -269,7 +270,8 @@ async fn create_dead_letter_topic(
     // With too few nodes for that many replicas, 0 selects the cluster's default.
     let replicas = Some(replication_factor(source));
     let replicas = replicas.filter(|replicas| node.check_new_topic(name, 1, *replicas).is_ok());
-    node.create_topic(name, 1, replicas.unwrap_or(0), config).await.map(drop)
+    let created = node.create_topic(name, 1, replicas.unwrap_or(0), config).await;
+    created.map(drop).map_err(prerequisite_failed)
 }
 
 /// The old and the new value of every changed setting, for the audit log.

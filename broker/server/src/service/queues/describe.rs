@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use futures::{FutureExt, StreamExt};
 use highwater_proto::internal::call_queue_request::Request;
 use highwater_proto::internal::{CallQueueRequest, DescribeQueues, DescribedQueue};
@@ -18,7 +19,6 @@ use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, QueueId, QueueView};
 use crate::error::BrokerError;
-use crate::join::join_all;
 use crate::metrics::QueueFigures;
 use crate::queues::QueuePartition;
 use crate::service::visible_cluster::count;

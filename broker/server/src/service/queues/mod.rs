@@ -27,14 +27,14 @@ use super::audit_queue::AuditEvent;
 use super::visible_cluster::count;
 use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right};
-use crate::cluster::{QUEUES_LEVEL, QueueId, QueueView, SharedView, TopicView, require_level};
-use crate::error::{BrokerError, QueueErrorKind};
+use crate::cluster::{QUEUES_LEVEL, QueueId, QueueView, SharedView, TopicView};
+use crate::error::{BrokerError, QueueErrorKind, check_feature_level};
 
 impl Service {
     /// Returns the view, if the cluster supports queues.
     pub(super) fn queues_view(&self) -> Result<Arc<SharedView>, BrokerError> {
         let view = self.node.shared_member_view()?;
-        require_level(QUEUES_LEVEL, view.feature_level)?;
+        check_feature_level("a queue", QUEUES_LEVEL, view.feature_level)?;
         Ok(view)
     }
 

@@ -61,7 +61,7 @@ impl Service {
         partition: u32,
         request: &Request,
     ) -> Result<CallQueueResponse, CallError> {
-        self.retry_until_leader(|| self.call_leader(queue, partition, request.clone())).await
+        self.node.retry_at_leader(|| self.call_leader(queue, partition, request.clone())).await
     }
 
     /// Sends `request` to the partition's current leader, without retrying.
@@ -98,7 +98,7 @@ impl Service {
             )
         ) || matches!(&call.request, Some(Request::Letters(step))
             if step.request.as_ref().is_some_and(|it| it.action() != v1::DeadLetterAction::List));
-        let response = self.calls.call_queue(&self.internal_address_of(node)?, call).await;
+        let response = self.calls.call_queue(&self.node.internal_address_of(node)?, call).await;
         response.map_err(if changes_state { from_leader } else { from_peer })
     }
 

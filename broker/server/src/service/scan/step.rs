@@ -46,7 +46,8 @@ impl Service {
         step: u32,
     ) -> Result<Step, CallError> {
         let PartitionSlice { records, next, is_gap, memory: _memory, .. } = self
-            .retry_until_leader(|| self.read_slice(cursor, partition, from, step, SLICE_BYTES_MAX))
+            .node
+            .retry_at_leader(|| self.read_slice(cursor, partition, from, step, SLICE_BYTES_MAX))
             .await?;
         // A gap in the offsets may follow the last record, and skipping it takes another step.
         let is_exhausted = records.is_empty() && !is_gap && next.offset == from.offset;
@@ -79,9 +80,8 @@ impl Service {
         while at < end {
             let from = LogPosition { offset: at, epoch: None };
             let slice = self
-                .retry_until_leader(|| {
-                    self.read_slice(cursor, partition, from, step, SLICE_BYTES_MAX)
-                })
+                .node
+                .retry_at_leader(|| self.read_slice(cursor, partition, from, step, SLICE_BYTES_MAX))
                 .await?;
             if slice.is_gap {
                 log_start = slice.next.offset;

@@ -11,10 +11,10 @@ use super::members::delete_if_present;
 use super::queues::{find_queue, own_queue, own_queue_name};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{Node, QueueView, TopicView};
+use crate::cluster::{Node, QueueView, SharedView, TopicView};
 use crate::error::BrokerError;
 use crate::groups::check_group_name;
-use crate::service::{CallError, Service, SharedView, partition_number};
+use crate::service::{CallError, Service, partition_number};
 
 /// The number of partitions that are moved concurrently.
 const SEEK_CONCURRENCY: usize = 16;

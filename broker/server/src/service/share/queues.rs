@@ -5,9 +5,9 @@ use std::sync::Arc;
 use highwater_proto::v1::{self, position};
 
 use crate::cluster::group_config::OffsetReset;
-use crate::cluster::{GroupConfig, QueueView, TopicView};
+use crate::cluster::{GroupConfig, QueueView, SharedView, TopicView};
 use crate::error::QueueErrorKind;
-use crate::service::{CallError, Service, SharedView};
+use crate::service::{CallError, Service};
 
 pub(super) fn own_queue_name(group: &str, topic: &TopicView) -> String {
     format!("{group}:{}", topic.name)

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::{
     CoordinatedGroup, GetStatisticsRequest, GetStatisticsResponse, GroupPosition, LedPartition,
     ThroughputSample,
@@ -15,7 +16,6 @@ use highwater_proto::v1;
 use super::visible::Audiences;
 use crate::cluster::{GroupId, NodeId, NodeView, SharedView, TopicView};
 use crate::groups::OFFSETS_TOPIC;
-use crate::join::join_all;
 use crate::service::group_reports::stuck_since_ms;
 use crate::service::lag::{PartitionOffset, next_and_lag};
 use crate::service::{Backlog, Lag, Progress, Rate, Service, Total};

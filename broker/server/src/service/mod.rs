@@ -5,101 +5,33 @@
 //! `highwater.v1` messages as plain data, which avoids a parallel set of types. Frames, status
 //! codes and sockets belong to the protocols.
 
-mod acl_queries;
-mod actions;
-mod admin_socket;
-mod append;
-mod ask;
+mod access;
 mod audit;
-mod audit_queue;
-mod authenticate;
-mod authorize;
-mod authorize_admin;
-mod backlog;
+mod authentication;
+mod authorizer;
 mod backup;
-mod cluster_admin;
-mod conditions;
+mod cluster;
 mod configs;
-mod coordinators;
-mod credit;
-mod cursor;
+mod consume;
+mod cursors;
 mod dead_letters;
-mod decode;
-mod deletion;
-mod describe;
-mod epochs;
 pub(crate) mod error;
-mod excerpt;
 mod fault_hook;
-mod features;
-mod fetch;
-mod group_admin;
-mod group_reports;
-mod group_session;
-mod group_visibility;
 mod groups;
-mod groups_everywhere;
-mod health;
-mod internal_tls;
 mod isolation;
-mod kafka_members;
-mod kafka_offsets;
-mod kafka_transactions;
-mod lag;
-mod leadership;
-mod message_sets;
-mod nearest;
-mod node_info;
-mod open_transactions;
+mod monitoring;
+mod offsets;
 mod ordered;
-mod outages;
-mod partitioning;
-mod passwords;
-mod pending_offsets;
-mod permissions;
-mod poll;
-mod positions;
+mod partitions;
 mod produce;
-mod progress;
-mod provider;
 mod queues;
-mod quorum;
-mod quota_admin;
-mod quota_buckets;
 mod quotas;
-mod reassignments;
-mod reauthorize;
-mod record_counter;
-mod registry;
-mod request_limits;
-mod responders;
-mod restore;
-mod retention_gaps;
-mod revocation;
-mod scan;
+mod requests;
 mod schedules;
-mod schema_decoding;
-mod schema_validation;
 mod schemas;
-mod scrape;
-mod sessions;
 mod share;
-mod size_limits;
-mod statistics;
-mod subject_permissions;
-pub(crate) mod subscription;
-mod tail;
-mod throttle;
-mod token_bucket;
-mod topic_creation;
-mod topic_deletion;
-mod topic_lookup;
-mod topic_permissions;
 mod topics;
-mod transaction_offsets;
 mod transactions;
-mod users;
-mod visible_cluster;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -107,78 +39,84 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use highwater_proto::v1;
 use tokio::sync::watch;
 
-pub(crate) use self::actions::Action;
-pub(crate) use self::append::{
-    AppendMode, BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT, produce_timeout,
-};
-pub(crate) use self::ask::RegisteredInstance;
-use self::audit_queue::AuditQueue;
-pub(crate) use self::authenticate::TLS_REQUIRED;
-pub(crate) use self::authorize::PublishCache;
-pub(crate) use self::conditions::RequestConditions;
+pub(crate) use self::access::permissions::check_rule;
+pub(crate) use self::access::users::INVALID_CREDENTIAL;
+pub(crate) use self::authentication::credentials::TLS_REQUIRED;
+use self::authentication::passwords::Passwords;
+pub(crate) use self::authentication::provider::Provider;
+pub(crate) use self::authentication::sessions::NewSession;
+pub(crate) use self::authorizer::actions::Action;
+use self::authorizer::audit_queue::AuditQueue;
+pub(crate) use self::authorizer::checks::PublishCache;
+pub(crate) use self::authorizer::topics::KAFKA_CALL;
+pub(crate) use self::cluster::features::{FeatureUpdateError, Features};
+pub(crate) use self::cluster::leadership::Election;
+pub(crate) use self::cluster::reassignments::{MovingTopic, Reassignment};
+pub(crate) use self::cluster::visible::VisibleCluster;
 pub(crate) use self::configs::{ConfigChange, ConfigKind, ConfigResource, ListChange, RateSetting};
-pub(crate) use self::cursor::{CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice};
+pub(crate) use self::consume::decode::memory_bytes;
+pub(crate) use self::consume::poll::{FetchTarget, PollBounds, PollMode, PolledPartition};
+pub(crate) use self::consume::subscription;
+pub(crate) use self::cursors::cursor::{
+    CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice,
+};
+pub(crate) use self::cursors::scan::{Page, PageBounds, ScanDirection};
+pub(crate) use self::cursors::tail::Tail;
 pub(crate) use self::dead_letters::{LetterCounts, ReturnedLetters, add_letter_outcome};
-pub(crate) use self::decode::memory_bytes;
-pub(crate) use self::describe::{DescribeFor, offset_range, replication_factor};
-pub(crate) use self::epochs::EpochQuery;
 pub(crate) use self::error::{CallError, error_details, is_transient_error};
 pub use self::fault_hook::{
     AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, FaultHook, FaultPoint,
 };
-pub(crate) use self::features::{FeatureUpdateError, Features};
-pub(crate) use self::group_reports::{ConsumptionState, GroupReport, PartitionReport};
-pub(crate) use self::group_session::GroupSession;
-pub(crate) use self::groups_everywhere::{GatheredResults, GroupKind};
-pub(crate) use self::health::{Health, Severity};
+pub(crate) use self::groups::everywhere::{GatheredResults, GroupKind};
+pub(crate) use self::groups::kafka_members::{HeartbeatError, JoinError};
+use self::groups::lag::LagCache;
+pub(crate) use self::groups::progress::{Backlog, Lag, Progress, Rate, Total};
+pub(crate) use self::groups::reports::{ConsumptionState, GroupReport, PartitionReport};
+pub(crate) use self::groups::session::GroupSession;
 pub(crate) use self::isolation::Isolation;
-pub(crate) use self::kafka_members::{HeartbeatError, JoinError};
-pub(crate) use self::kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
-pub(crate) use self::kafka_transactions::AddPartitionsError;
-pub(crate) use self::leadership::Election;
+pub(crate) use self::monitoring::health::{Health, Severity};
+pub(crate) use self::monitoring::outages::DeadNode;
+use self::monitoring::statistics::Monitor;
+pub(crate) use self::monitoring::statistics::{
+    ClientStatistics, GroupStatistics, NodeStatistics, SAMPLE_INTERVAL, Statistics, Throughput,
+    TopicOrder,
+};
+pub(crate) use self::offsets::kafka::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 pub(crate) use self::ordered::OrderedLanes;
-pub(crate) use self::outages::DeadNode;
-pub(crate) use self::partitioning::PublishError;
-use self::passwords::Passwords;
-pub(crate) use self::permissions::check_rule;
-pub(crate) use self::poll::{FetchTarget, PollBounds, PollMode, PolledPartition};
-pub(crate) use self::positions::{FoundOffset, OffsetQuery};
-pub(crate) use self::produce::{PublishPermit, Published};
-pub(crate) use self::progress::{Backlog, Lag, Progress, Rate, Total};
-pub(crate) use self::provider::Provider;
+pub(crate) use self::partitions::describe::{DescribeFor, offset_range, replication_factor};
+pub(crate) use self::partitions::epochs::EpochQuery;
+pub(crate) use self::partitions::positions::{FoundOffset, OffsetQuery};
+pub(crate) use self::partitions::topic_lookup::TopicIdError;
+use self::partitions::topic_lookup::TopicNames;
+pub(crate) use self::produce::append::{
+    AppendMode, BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT, produce_timeout,
+};
+pub(crate) use self::produce::conditions::RequestConditions;
+pub(crate) use self::produce::partitioning::PublishError;
+pub(crate) use self::produce::publish::{PublishPermit, Published};
 pub(crate) use self::queues::{
     SettleFailure, WorkEvent, WorkSession, check_settle_delay, summarize as summarize_queue,
 };
-use self::quota_buckets::QuotaBuckets;
+use self::quotas::buckets::QuotaBuckets;
 pub(crate) use self::quotas::format_quota;
-pub(crate) use self::reassignments::{MovingTopic, Reassignment};
-use self::request_limits::RequestLimits;
-pub(crate) use self::responders::ResponderSession;
-use self::responders::Responders;
-pub(crate) use self::scan::{Page, PageBounds, ScanDirection};
-pub(crate) use self::schema_decoding::{
+pub(crate) use self::quotas::throttle::{QueuePosition, Throttle};
+pub(crate) use self::requests::ask::RegisteredInstance;
+use self::requests::limits::RequestLimits;
+pub(crate) use self::requests::responders::ResponderSession;
+use self::requests::responders::Responders;
+pub(crate) use self::schemas::decoding::{
     CHUNK_BYTES_DEFAULT, Decoded, DecodedChunk, DecodedRecord, SchemaDecoder, SchemaSource,
 };
-pub(crate) use self::sessions::NewSession;
 pub(crate) use self::share::{
     Acknowledgement, PartitionAcknowledgements, ShareConnection, ShareFetchBounds, ShareOffset,
     ShareOutcome, SharePartition, SharePartitionError, SharePartitionOutcome, ShareRequest,
     ShareSessionError, ShareTopicOffsets,
 };
-pub(crate) use self::statistics::{
-    ClientStatistics, GroupStatistics, NodeStatistics, SAMPLE_INTERVAL, Statistics, Throughput,
-    TopicOrder,
-};
-pub(crate) use self::tail::Tail;
-pub(crate) use self::throttle::{QueuePosition, Throttle};
-pub(crate) use self::topic_creation::NewTopic;
-pub(crate) use self::topic_lookup::TopicIdError;
-pub(crate) use self::topic_permissions::KAFKA_CALL;
-pub(crate) use self::topics::{UpdatePlan, summary};
-pub(crate) use self::transaction_offsets::KafkaTransactionOffsets;
-pub(crate) use self::transactions::TransactionPermit;
-pub(crate) use self::users::INVALID_CREDENTIAL;
-pub(crate) use self::visible_cluster::VisibleCluster;
+pub(crate) use self::topics::creation::NewTopic;
+pub(crate) use self::topics::update::{UpdatePlan, summary};
+pub(crate) use self::transactions::kafka::AddPartitionsError;
+pub(crate) use self::transactions::native::TransactionPermit;
+pub(crate) use self::transactions::offsets::KafkaTransactionOffsets;
 use crate::budget::ReadLimits;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
@@ -227,9 +165,9 @@ pub(crate) struct Service {
     pub(crate) read_limits: Arc<ReadLimits>,
     fault_hook: Option<FaultHook>,
     next_partition: AtomicU32,
-    topic_names: topic_lookup::TopicNames,
-    lags: tokio::sync::Mutex<lag::LagCache>,
-    monitor: statistics::Monitor,
+    topic_names: TopicNames,
+    lags: tokio::sync::Mutex<LagCache>,
+    monitor: Monitor,
     passwords: Passwords,
     audit: AuditQueue,
     quota_buckets: QuotaBuckets,
@@ -320,9 +258,9 @@ impl Service {
             redrives: dead_letters::Redrives::default(),
             fault_hook: None,
             next_partition,
-            topic_names: topic_lookup::TopicNames::default(),
+            topic_names: TopicNames::default(),
             lags: tokio::sync::Mutex::default(),
-            monitor: statistics::Monitor::default(),
+            monitor: Monitor::default(),
             passwords,
             audit: AuditQueue::default(),
             quota_buckets: QuotaBuckets::default(),

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use super::invalid_resource;
 use crate::config::{Config, KAFKA_PREFIX};
 use crate::error::BrokerError;
+use crate::service::cluster::visible::count;
 use crate::service::topic_config::ValueKind::{Boolean, Int, List, Long, Short, Text};
 use crate::service::topic_config::{self, Setting, TopicConfig, ValueKind};
-use crate::service::visible_cluster::count;
 use crate::service::{NodeView, Service};
 
 /// A setting's name, type and value.

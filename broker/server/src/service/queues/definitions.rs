@@ -15,7 +15,7 @@ use crate::cluster::forwarding::prerequisite_failed;
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{Node, QueueRetention, QueueSettings, QueueView, TopicView};
 use crate::error::{BrokerError, QueueErrorKind};
-use crate::service::dead_letters::missing_retention;
+use crate::service::topics::dead_letter_retention::missing_retention;
 use crate::service::{CallError, Service, reject_internal_topic, replication_factor};
 
 /// How much larger than its original a dead letter may be, because of its headers.

@@ -21,7 +21,7 @@ use crate::cluster::{NodeId, QueueId, QueueView};
 use crate::error::BrokerError;
 use crate::metrics::QueueFigures;
 use crate::queues::QueuePartition;
-use crate::service::visible_cluster::count;
+use crate::service::cluster::visible::count;
 use crate::service::{CallError, Service};
 
 const PAGE_MAX: usize = 1_000;

@@ -24,8 +24,8 @@ use crate::cluster::{QueueView, SharedView};
 use crate::error::BrokerError;
 use crate::queues::{Availability, Demand, Disconnect, Worker};
 use crate::service::Service;
-use crate::service::quota_buckets::Limit;
-use crate::service::throttle::PrepaidQuota;
+use crate::service::quotas::buckets::Limit;
+use crate::service::quotas::throttle::PrepaidQuota;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A replica may learn that it leads without a change of the view.

@@ -11,7 +11,7 @@ use crate::cluster::QueueId;
 
 /// The names of the workers with a stream or a waiting request on this node.
 #[derive(Debug, Default)]
-pub(in crate::service) struct ConnectedWorkers {
+pub(super) struct ConnectedWorkers {
     /// By queue and stream.
     names: Mutex<BTreeMap<(QueueId, u64), Arc<str>>>,
     next_stream: AtomicU64,
@@ -19,7 +19,7 @@ pub(in crate::service) struct ConnectedWorkers {
 }
 
 /// Keeps a worker listed until its request ends or is cancelled.
-pub(in crate::service) struct WaitingRequest<'a> {
+pub(super) struct WaitingRequest<'a> {
     workers: &'a ConnectedWorkers,
     queue: QueueId,
     id: u64,
@@ -33,11 +33,7 @@ impl Drop for WaitingRequest<'_> {
 
 impl ConnectedWorkers {
     /// Adds a worker without a stream, for the duration of one request.
-    pub(in crate::service) fn add_request(
-        &self,
-        queue: QueueId,
-        name: Arc<str>,
-    ) -> WaitingRequest<'_> {
+    pub(super) fn add_request(&self, queue: QueueId, name: Arc<str>) -> WaitingRequest<'_> {
         WaitingRequest { workers: self, queue, id: self.add(queue, name) }
     }
 

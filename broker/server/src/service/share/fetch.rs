@@ -21,8 +21,8 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, QueueId, QueueView};
 use crate::error::BrokerError;
 use crate::queues::{AcquiredRange, Availability, Demand, QueuePartition, Sequel};
-use crate::service::poll::QUOTA_WAIT_MAX;
-use crate::service::quota_buckets::Limit;
+use crate::service::consume::poll::QUOTA_WAIT_MAX;
+use crate::service::quotas::buckets::Limit;
 use crate::service::{FaultPoint, QueuePosition, Service, Throttle};
 
 /// The interval between attempts in a partition that stays ready but delivers nothing, as it does

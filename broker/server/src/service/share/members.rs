@@ -12,7 +12,7 @@ use crate::groups::{
     DescribedShareGroup, JoinRejection, MemberError, ShareAssignment, ShareHeartbeat,
     ShareHeartbeatResponse,
 };
-use crate::service::group_visibility::memoize;
+use crate::service::authorizer::groups::memoize;
 use crate::service::{CallError, Service};
 
 /// The longest time that a heartbeat spends creating queues. The next request continues.

@@ -8,8 +8,7 @@ mod acknowledge;
 mod fetch;
 mod members;
 mod offsets;
-mod permissions;
-mod queues;
+pub(super) mod queues;
 mod sessions;
 mod turns;
 

@@ -199,14 +199,14 @@ impl Drop for ShareConnection {
 }
 
 /// The share sessions of this node.
-pub(in crate::service) struct ShareSessions {
+pub(super) struct ShareSessions {
     table: SharedTable,
     queues: Queues,
     next_connection: AtomicU64,
 }
 
 impl ShareSessions {
-    pub(in crate::service) fn new(queues: Queues) -> Self {
+    pub(super) fn new(queues: Queues) -> Self {
         Self {
             table: Arc::new(Mutex::new(Table::new())),
             queues,

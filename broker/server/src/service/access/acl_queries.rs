@@ -1,0 +1,136 @@
+//! Reading the ACL rules, and evaluating them on behalf of an administrator.
+
+use std::sync::Arc;
+
+use highwater_proto::internal::RightImage;
+use highwater_proto::v1;
+
+use crate::access::rights::{AclRules, Operation};
+use crate::access::{Access, Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::service::Service;
+
+/// Maximum number of checks per request.
+const CHECKS_MAX: usize = 1_000;
+
+/// A request to evaluate the rules for one principal, operation and resource.
+#[derive(Clone, Copy, Debug)]
+struct AclCheck<'a> {
+    principal: &'a str,
+    host: &'a str,
+    operation: Operation,
+    resource: Resource<'a>,
+}
+
+impl<'a> TryFrom<&'a v1::AclCheck> for AclCheck<'a> {
+    type Error = BrokerError;
+
+    fn try_from(check: &'a v1::AclCheck) -> Result<Self, BrokerError> {
+        let invalid = |field: &str, why: &str| {
+            Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() })
+        };
+        let Some(resource) = Resource::of_kind(check.resource_type.cast_unsigned(), &check.name)
+        else {
+            return invalid(
+                "resource_type",
+                "must be topic, group, queue, transactional ID, subject or cluster",
+            );
+        };
+        let operation = match check.operation() {
+            v1::AclOperation::Unspecified | v1::AclOperation::All => {
+                return invalid("operation", "must be a single operation");
+            }
+            operation => Operation(operation as u32),
+        };
+        Ok(Self { principal: &check.principal, host: &check.host, operation, resource })
+    }
+}
+
+/// The rules that apply to an [`AclCheck`].
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct AclDecision {
+    /// An allow rule that matches, even if a deny rule overrides it.
+    pub(crate) allowed_by: Option<RightImage>,
+    pub(crate) denied_by: Vec<RightImage>,
+}
+
+impl Service {
+    /// Every rule.
+    pub(crate) async fn list_acls(
+        &self,
+        principal: &Principal,
+    ) -> Result<Vec<RightImage>, BrokerError> {
+        Ok(self.current_access(principal).await?.acls.iter().cloned().collect())
+    }
+
+    /// Evaluates the rules as if authorization were on.
+    pub(crate) async fn check_acls(
+        &self,
+        principal: &Principal,
+        checks: &[v1::AclCheck],
+    ) -> Result<Vec<AclDecision>, BrokerError> {
+        let access = self.current_access(principal).await?;
+        if checks.len() > CHECKS_MAX {
+            let why = format!("{} checks exceed the limit of {CHECKS_MAX} per call", checks.len());
+            return Err(BrokerError::InvalidArgument { field: "checks".to_owned(), why });
+        }
+        checks.iter().map(|check| Ok(evaluate(&access.acls, &check.try_into()?))).collect()
+    }
+
+    /// Returns the users and rules once this node has applied every acknowledged change. An export
+    /// from stale metadata could lack a deny rule.
+    async fn current_access(&self, principal: &Principal) -> Result<Arc<Access>, BrokerError> {
+        self.node.confirm_metadata().await?;
+        self.check_credential(principal)?;
+        self.authorize(principal, Right::See, Resource::Cluster)?;
+        Ok(Arc::clone(&self.node.shared_member_view()?.access))
+    }
+}
+
+/// Finds the rules that apply to a check. It repeats the real decision, removing one matching deny
+/// rule each time, so that the result cannot differ from enforcement.
+fn evaluate(acls: &AclRules, check: &AclCheck<'_>) -> AclDecision {
+    let mut remaining = acls.clone();
+    let mut denied_by = Vec::new();
+    loop {
+        match remaining.decide(check.principal, check.host, check.operation, check.resource) {
+            Ok(rule) => return AclDecision { allowed_by: Some(rule.clone()), denied_by },
+            Err(None) => return AclDecision { allowed_by: None, denied_by },
+            Err(Some(rule)) => {
+                let rule = rule.clone();
+                remaining.remove(&rule);
+                denied_by.push(rule);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::rights::TOPIC;
+
+    #[test]
+    fn every_matching_deny_rule_is_reported_with_the_allow_rule_that_they_override() {
+        let rule = |principal: &str, name: &str, is_denied| RightImage {
+            principal: principal.to_owned(),
+            kind: TOPIC,
+            name: name.to_owned(),
+            is_prefix: false,
+            operation: Operation::READ.0,
+            host: "*".to_owned(),
+            is_denied,
+        };
+        let allow = rule("User:a", "*", false);
+        let denials = vec![rule("User:a", "pay", true), rule("User:*", "pay", true)];
+        let mut acls = AclRules::default();
+        for rule in [allow.clone(), rule("User:b", "pay", true)].into_iter().chain(denials.clone())
+        {
+            acls.add(rule);
+        }
+        let (operation, resource) = (Operation::READ, Resource::Topic("pay"));
+        let check = AclCheck { principal: "User:a", host: "", operation, resource };
+        let expected = AclDecision { allowed_by: Some(allow), denied_by: denials };
+        assert_eq!(evaluate(&acls, &check), expected);
+    }
+}

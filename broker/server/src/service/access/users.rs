@@ -1,0 +1,250 @@
+//! Administration of users, their passwords and API keys, and the authorization switch.
+//!
+//! This module validates requests. The state machine makes the checks that depend on the current
+//! state (`access/store/edit.rs`).
+
+use std::ops::RangeInclusive;
+
+use highwater_proto::internal::edit_access::Edit;
+use highwater_proto::internal::{AddKey, AlterScram, KeyImage, PutUser, RevokeKey, ScramImage};
+use highwater_proto::v1::{self, AuthState};
+
+use super::permissions::validated_rules;
+use crate::access::rights::{self, Operation};
+use crate::access::{
+    Access, Principal, Quotas, Resource, Right, check_password_user_name, check_user_name, secrets,
+};
+use crate::cluster::Node;
+use crate::error::BrokerError;
+use crate::service::Service;
+
+/// The `field` of the error for a SCRAM credential that cannot be stored.
+pub(crate) const INVALID_CREDENTIAL: &str = "scram";
+
+/// The iteration counts that Kafka accepts for SCRAM.
+const ITERATIONS: RangeInclusive<u32> = 4_096..=16_384;
+const PASSWORD_BYTES: RangeInclusive<usize> = 8..=1_024;
+
+/// The non-secret parameters of a SCRAM credential.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ScramInfo {
+    pub(crate) bits: u32,
+    pub(crate) iterations: u32,
+}
+
+pub(in crate::service) fn invalid<T>(
+    field: &str,
+    why: impl Into<String>,
+) -> Result<T, BrokerError> {
+    Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() })
+}
+
+/// Returns a user's name as it appears in rules and audit records.
+pub(in crate::service) fn qualified(user: &str) -> String {
+    format!("User:{user}")
+}
+
+impl Service {
+    /// Authorizes a change of users or rules.
+    pub(super) async fn authorize_access_change(
+        &self,
+        principal: &Principal,
+    ) -> Result<Node, BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await
+    }
+
+    pub(crate) fn auth_state(&self) -> AuthState {
+        self.node.shared_view().access.state()
+    }
+
+    /// Turns authorization on or off. It cannot be on while the internal port would bypass it.
+    pub(crate) async fn set_auth(
+        &self,
+        principal: &Principal,
+        state: AuthState,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorize_access_change(principal).await?;
+        let state_name = match state {
+            AuthState::Unspecified => return invalid("state", "must be open, observe or on"),
+            AuthState::Open => "open",
+            AuthState::Observe => "observe",
+            AuthState::On => "on",
+        };
+        if state == AuthState::On {
+            self.check_internal_ports_secured().await?;
+        }
+        node.edit_access(Edit::SetState(state.into())).await?;
+        self.audit_change(principal, Resource::Cluster.to_string(), format!("auth {state_name}"));
+        Ok(())
+    }
+
+    /// Adds a user, or sets its password and grants it permissions. A request that only sets a
+    /// password does not create the user.
+    pub(crate) async fn put_user(
+        &self,
+        principal: &Principal,
+        request: v1::PutUserRequest,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorize_access_change(principal).await?;
+        let v1::PutUserRequest { name, password, rights, is_new } = request;
+        let has_password = !password.is_empty();
+        let check_name = if has_password { check_password_user_name } else { check_user_name };
+        check_name(&name).or_else(|error| invalid("user", error.to_string()))?;
+        if has_password && !PASSWORD_BYTES.contains(&password.len()) {
+            return invalid("password", "must be 8 to 1024 bytes long");
+        }
+        let mut rules = Vec::new();
+        for right in &rights {
+            rules.extend(validated_rules(&name, right)?);
+        }
+        let must_exist = if is_new {
+            Some(false)
+        } else {
+            ((has_password && rules.is_empty()) || self.access().knows_user(&name)).then_some(true)
+        };
+        let mut scram = Vec::new();
+        if has_password {
+            let hash = move || Ok(secrets::hash_password(&password));
+            scram = self.run_blocking("hashing a password", hash).await?;
+        }
+        let user = qualified(&name);
+        node.edit_access(Edit::PutUser(PutUser { name, scram, rules, must_exist })).await?;
+        let mut changes = Vec::new();
+        changes.extend(is_new.then(|| "added".to_owned()));
+        changes.extend(has_password.then(|| "new password".to_owned()));
+        changes.extend(rights.iter().map(|it| format!("may {}", rights::format_permission(it))));
+        self.audit_change(principal, user, changes.join(", "));
+        Ok(())
+    }
+
+    /// Sets and deletes SCRAM credentials, as Kafka's tools do. Creates a user that is unknown.
+    pub(crate) async fn alter_scram(
+        &self,
+        principal: &Principal,
+        name: &str,
+        set: Vec<ScramImage>,
+        deleted_bits: Vec<u32>,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorize_access_change(principal).await?;
+        check_password_user_name(name)
+            .or_else(|error| invalid(INVALID_CREDENTIAL, error.to_string()))?;
+        if !set.iter().all(|it| ITERATIONS.contains(&it.iterations) && !it.salt.is_empty()) {
+            return invalid(INVALID_CREDENTIAL, "needs a salt and 4096 to 16384 iterations");
+        }
+        let change = if set.is_empty() { "a password removed" } else { "new password" };
+        let must_exist = self.access().knows_user(name);
+        let alter = AlterScram { name: name.to_owned(), set, deleted_bits, must_exist };
+        node.edit_access(Edit::AlterScram(alter)).await?;
+        self.audit_change(principal, qualified(name), change.to_owned());
+        Ok(())
+    }
+
+    pub(crate) async fn remove_user(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorize_access_change(principal).await?;
+        node.edit_access(Edit::RemoveUser(name.to_owned())).await?;
+        self.audit_change(principal, qualified(name), "removed".to_owned());
+        Ok(())
+    }
+
+    /// Creates an API key, which never expires if `lifetime_ms` is 0. Only its hash is stored.
+    pub(crate) async fn create_key(
+        &self,
+        principal: &Principal,
+        user: &str,
+        lifetime_ms: i64,
+    ) -> Result<v1::CreateKeyResponse, BrokerError> {
+        let node = self.authorize_access_change(principal).await?;
+        // Adding a key removes those that have expired by this time.
+        let now_ms = node.trusted_time_ms()?;
+        let expires_at_ms = match lifetime_ms {
+            0 => 0,
+            1.. => now_ms.saturating_add(lifetime_ms),
+            _ => return invalid("lifetime", "cannot be negative"),
+        };
+        let (key, stored) = secrets::new_key(now_ms, expires_at_ms);
+        let id = stored.id.clone();
+        node.edit_access(Edit::AddKey(AddKey { user: user.to_owned(), key: Some(stored) })).await?;
+        self.audit_change(principal, qualified(user), format!("new key {id}"));
+        Ok(v1::CreateKeyResponse { id, key })
+    }
+
+    pub(crate) async fn revoke_key(
+        &self,
+        principal: &Principal,
+        user: &str,
+        id: &str,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorize_access_change(principal).await?;
+        let revoke = RevokeKey { user: user.to_owned(), id: id.to_owned() };
+        node.edit_access(Edit::RevokeKey(revoke)).await?;
+        self.audit_change(principal, qualified(user), format!("key {id} revoked"));
+        Ok(())
+    }
+
+    /// Every user, without secrets, including those that only have rules.
+    pub(crate) fn users(&self, principal: &Principal) -> Result<Vec<v1::User>, BrokerError> {
+        self.authorize(principal, Right::Admin, Resource::Cluster)?;
+        let access = &self.node.shared_member_view()?.access;
+        let with_rules = access.acls.iter().filter_map(|it| it.principal.strip_prefix("User:"));
+        let stored = access.users.values().map(|it| it.name.as_str());
+        let mut names: Vec<&str> = stored.chain(with_rules).collect();
+        names.sort_unstable();
+        names.dedup();
+        Ok(names.into_iter().map(|name| describe(access, name)).collect())
+    }
+
+    /// One user without its secrets, and the quotas that name it.
+    pub(crate) fn user(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<Option<(v1::User, Quotas)>, BrokerError> {
+        self.authorize(principal, Right::Admin, Resource::Cluster)?;
+        let access = &self.node.shared_member_view()?.access;
+        let found = || (describe(access, name), access.quotas.of_user(name));
+        Ok(access.knows_user(name).then(found))
+    }
+
+    /// The SCRAM credentials of these users, or of all users with one if `names` is empty.
+    pub(crate) fn scram_credentials(
+        &self,
+        principal: &Principal,
+        mut names: Vec<String>,
+    ) -> Result<Vec<(String, Vec<ScramInfo>)>, BrokerError> {
+        self.authorize_operation(principal, Operation::DESCRIBE, Resource::Cluster, Right::Admin)?;
+        let users = &self.node.shared_member_view()?.access.users;
+        if names.is_empty() {
+            names
+                .extend(users.values().filter(|it| !it.scram.is_empty()).map(|it| it.name.clone()));
+        }
+        let with_credentials = |name: String| {
+            let stored = users.get(&name).into_iter().flat_map(|user| &user.scram);
+            let info = stored.map(|it| ScramInfo { bits: it.bits, iterations: it.iterations });
+            let info = info.collect();
+            (name, info)
+        };
+        Ok(names.into_iter().map(with_credentials).collect())
+    }
+}
+
+fn describe(access: &Access, name: &str) -> v1::User {
+    let stored = access.users.get(name);
+    let (rights, other_rights) =
+        rights::to_permissions(access.acls.for_principal(&qualified(name)));
+    let key = |key: &KeyImage| v1::ApiKey {
+        id: key.id.clone(),
+        created_at_ms: key.created_at_ms,
+        expires_at_ms: key.expires_at_ms,
+    };
+    v1::User {
+        name: name.to_owned(),
+        has_password: stored.is_some_and(|it| !it.scram.is_empty()),
+        keys: stored.map(|it| it.keys.iter().map(key).collect()).unwrap_or_default(),
+        rights,
+        other_rights,
+    }
+}

@@ -1,0 +1,194 @@
+//! Authentication: turns the credentials that a client presents into a principal.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use highwater_proto::v1::AuthState;
+
+use super::passwords::WRONG_PASSWORD;
+use crate::access::{AuthMethod, Principal, secrets};
+use crate::error::BrokerError;
+use crate::net::Connection;
+use crate::service::Service;
+use crate::service::authorizer::audit_queue::AuditEvent;
+
+impl Service {
+    /// Authenticates a gRPC or HTTP request by its connection and its `Authorization` header.
+    pub(crate) async fn authenticate_request(
+        &self,
+        connection: &Connection,
+        authorization: Option<&str>,
+        call: &'static str,
+    ) -> Result<Principal, BrokerError> {
+        // Requests without credentials are checked later, so that health probes get a response.
+        if !connection.is_admin_socket && (authorization.is_some() || connection.user.is_some()) {
+            self.node.check_confirmed()?;
+        }
+        let is_needed = !connection.is_admin_socket && self.access().state() != AuthState::Open;
+        let Some(authorization) = authorization.filter(|_| is_needed) else {
+            return self.authenticate_connection(connection, call);
+        };
+        let principal =
+            self.authenticate_header(connection, authorization).await.inspect_err(|error| {
+                let basic_user = parse_basic_auth(authorization).map(|(user, _)| user);
+                let user = basic_user.as_deref().or(connection.user.as_deref()).unwrap_or_default();
+                self.audit_failed_login(user, &connection.host, call, error);
+            })?;
+        if *principal.auth_method() == AuthMethod::Anonymous {
+            let user = parse_basic_auth(authorization).map(|(user, _)| user).unwrap_or_default();
+            self.audit_tolerated_login(&user, &connection.host, call);
+        }
+        self.admit_connection(connection, principal, call)
+    }
+
+    /// Authenticates by the connection alone: the admin socket, or a client certificate.
+    pub(crate) fn authenticate_connection(
+        &self,
+        connection: &Connection,
+        call: &'static str,
+    ) -> Result<Principal, BrokerError> {
+        if connection.is_admin_socket {
+            return Ok(Principal::authenticated("local", AuthMethod::AdminSocket).with_call(call));
+        }
+        let principal = match &connection.user {
+            Some(user) if self.access().state() != AuthState::Open => {
+                Principal::authenticated(user, AuthMethod::Certificate)
+            }
+            _ => Principal::anonymous(),
+        };
+        self.admit_connection(connection, principal, call)
+    }
+
+    /// Counts the connection against the principal's quota.
+    pub(super) fn admit_connection(
+        &self,
+        connection: &Connection,
+        principal: Principal,
+        call: &'static str,
+    ) -> Result<Principal, BrokerError> {
+        let principal = principal.with_host(&connection.host).with_call(call);
+        self.take_connection_slot(&principal, &connection.slot)?;
+        Ok(principal)
+    }
+
+    /// Whether a password, key or token is accepted on a connection.
+    pub(crate) fn accepts_secrets(&self, connection: &Connection) -> bool {
+        connection.is_private || self.config.auth.takes_plain_secrets
+    }
+
+    /// Counts and audits a rejected or throttled login. Other errors, such as an outage, are not
+    /// the client's fault and are ignored.
+    pub(crate) fn audit_failed_login(
+        &self,
+        user: &str,
+        host: &str,
+        call: &'static str,
+        error: &BrokerError,
+    ) {
+        if matches!(error, BrokerError::NotAuthenticated { .. } | BrokerError::Overloaded { .. }) {
+            self.metrics.denied("proof");
+            self.record_event(AuditEvent::failed_login(user, host, call, error.to_string()));
+        }
+    }
+
+    /// Checks an `Authorization` header. A client certificate must name the same user.
+    async fn authenticate_header(
+        &self,
+        connection: &Connection,
+        authorization: &str,
+    ) -> Result<Principal, BrokerError> {
+        if !self.accepts_secrets(connection) {
+            return self.reject_credentials(TLS_REQUIRED);
+        }
+        let (scheme, value) = authorization.trim().split_once(' ').unwrap_or((authorization, ""));
+        let value = value.trim();
+        let principal = if !scheme.eq_ignore_ascii_case("bearer") {
+            match parse_basic_auth(authorization) {
+                Some((user, password)) => {
+                    self.authenticate_user(connection, &user, &password).await
+                }
+                None => self.reject_credentials(
+                    "the Authorization header is neither 'Bearer KEY' nor 'Basic ...'",
+                ),
+            }
+        } else if self.provider.is_some() && secrets::split_key(value).is_none() {
+            self.authenticate_token(value).await
+        } else {
+            self.authenticate_key(None, value)
+        }?;
+        match (principal.auth_method(), connection.user.as_deref()) {
+            (AuthMethod::Anonymous, Some(user)) => {
+                Ok(Principal::authenticated(user, AuthMethod::Certificate))
+            }
+            (_, Some(user)) if user != principal.name() => self.reject_credentials(
+                "the certificate and the Authorization header name different users",
+            ),
+            _ => Ok(principal),
+        }
+    }
+
+    /// Authenticates a user by password, or by one of its API keys in place of the password.
+    pub(crate) async fn authenticate_user(
+        &self,
+        connection: &Connection,
+        user: &str,
+        password: &str,
+    ) -> Result<Principal, BrokerError> {
+        if secrets::split_key(password).is_some() {
+            return self.authenticate_key(Some(user), password);
+        }
+        match self.check_password(connection, user, password).await? {
+            Some(principal) => Ok(principal),
+            None => self.reject_credentials(WRONG_PASSWORD),
+        }
+    }
+
+    /// Authenticates a token of the identity provider.
+    pub(crate) async fn authenticate_token(&self, token: &str) -> Result<Principal, BrokerError> {
+        let Some(provider) = &self.provider else {
+            return self.reject_credentials("tokens are not accepted: auth.oidc.issuer is not set");
+        };
+        match provider.check(token, &*self.clock).await {
+            Ok(Ok(it)) => {
+                Ok(Principal::authenticated(&it.user, AuthMethod::Token(it.expires_at_ms)))
+            }
+            Ok(Err(error)) => self.reject_credentials(&error.to_string()),
+            Err(outage) if self.access().state() == AuthState::On => Err(outage),
+            Err(outage) => self.reject_credentials(&outage.to_string()),
+        }
+    }
+
+    fn authenticate_key(&self, user: Option<&str>, key: &str) -> Result<Principal, BrokerError> {
+        let access = self.access();
+        let found = secrets::split_key(key).and_then(|(id, secret)| {
+            let (owner, key) = access.users.key(id)?;
+            secrets::verify_key(key, secret, self.clock.wall_ms()).then_some((owner, key))
+        });
+        match found.filter(|(owner, _)| user.is_none_or(|user| user == owner.name)) {
+            Some((owner, key)) => {
+                Ok(Principal::authenticated(&owner.name, AuthMethod::Key(key.id.as_str().into())))
+            }
+            None => self.reject_credentials("the API key is invalid, has expired or was revoked"),
+        }
+    }
+
+    /// Handles invalid credentials: an error under `auth on`, otherwise an anonymous principal.
+    fn reject_credentials(&self, why: &str) -> Result<Principal, BrokerError> {
+        if self.access().state() == AuthState::On {
+            return Err(BrokerError::NotAuthenticated { why: why.to_owned() });
+        }
+        self.log_observed_denial(why);
+        Ok(Principal::anonymous())
+    }
+}
+
+/// Parses the user and password of a Basic `Authorization` header.
+fn parse_basic_auth(authorization: &str) -> Option<(String, String)> {
+    let (scheme, value) = authorization.trim().split_once(' ')?;
+    let decoded = BASE64_STANDARD.decode(value.trim()).ok();
+    let decoded = decoded.and_then(|it| String::from_utf8(it).ok())?;
+    let (user, password) = decoded.split_once(':')?;
+    scheme.eq_ignore_ascii_case("basic").then(|| (user.to_owned(), password.to_owned()))
+}
+
+/// The error message for a secret that was sent over an unencrypted connection.
+pub(crate) const TLS_REQUIRED: &str = "passwords, keys and tokens are not accepted on this unencrypted port: use a port with TLS (docs/security.md)";

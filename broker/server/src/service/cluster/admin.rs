@@ -1,0 +1,98 @@
+//! Administration of nodes and replicas.
+//!
+//! As in Kafka, ALTER on the cluster covers the placement of every topic.
+
+use std::path::Path;
+
+use highwater_proto::v1;
+
+use super::visible::count;
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::cluster::Node;
+use crate::error::BrokerError;
+use crate::service::{NodeId, Service};
+
+/// This node's data directory.
+pub(crate) struct LogDir<'a> {
+    pub(crate) path: &'a Path,
+    /// Bytes on disk, by topic and partition.
+    pub(crate) sizes: Vec<(String, Vec<(i32, i64)>)>,
+}
+
+impl Service {
+    pub(crate) async fn reassign_partition(
+        &self,
+        principal: &Principal,
+        request: v1::ReassignPartitionRequest,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorize_on_cluster(principal).await?;
+        let v1::ReassignPartitionRequest { topic, partition, node_ids, replace_node_ids } = request;
+        node.reassign_partition(&topic, partition, node_ids, replace_node_ids).await
+    }
+
+    pub(crate) async fn add_node(
+        &self,
+        principal: &Principal,
+        node_id: NodeId,
+    ) -> Result<(), BrokerError> {
+        self.authorize_on_cluster(principal).await?.add_node(node_id).await
+    }
+
+    pub(crate) async fn remove_node(
+        &self,
+        principal: &Principal,
+        node_id: NodeId,
+    ) -> Result<(), BrokerError> {
+        self.authorize_on_cluster(principal).await?.remove_node(node_id).await
+    }
+
+    /// Lists the replicas of a partition, or of the metadata if no topic is named, and recovers
+    /// from one if a node is named.
+    pub(crate) async fn recover(
+        &self,
+        principal: &Principal,
+        request: v1::RecoverRequest,
+    ) -> Result<v1::RecoverResponse, BrokerError> {
+        let v1::RecoverRequest { topic, partition, from_node_id } = request;
+        let node = if topic.is_empty() {
+            // The metadata group has lost its majority, so nothing can confirm this node's view.
+            self.authorize(principal, Right::Admin, Resource::Cluster)?;
+            self.node.clone()
+        } else {
+            self.authorize_on_cluster(principal).await?
+        };
+        node.recover(&topic, partition, from_node_id).await
+    }
+
+    /// Plans the moves that would balance the cluster, and starts them if `execute` is set.
+    pub(crate) async fn rebalance(
+        &self,
+        principal: &Principal,
+        execute: bool,
+    ) -> Result<v1::RebalanceResponse, BrokerError> {
+        let node = self.authorize_on_cluster(principal).await?;
+        let (moves, started) = node.rebalance(execute).await?;
+        let moves = moves.into_iter().map(|planned| v1::PlannedMove {
+            topic: self.reported_name(principal, &planned.topic),
+            partition: planned.partition,
+            from_node_ids: planned.from,
+            to_node_ids: planned.to,
+        });
+        Ok(v1::RebalanceResponse { moves: moves.collect(), started: count(started) })
+    }
+
+    /// The sizes of all replicas on this node. As in Kafka, DESCRIBE on the cluster is enough to
+    /// list every topic here; tools for capacity planning rely on that.
+    pub(crate) fn log_dir(&self, principal: &Principal) -> Result<LogDir<'_>, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Cluster)?;
+        Ok(LogDir { path: &self.config.node.data_dir, sizes: self.local_replica_sizes() })
+    }
+
+    pub(super) async fn authorize_on_cluster(
+        &self,
+        principal: &Principal,
+    ) -> Result<Node, BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await
+    }
+}

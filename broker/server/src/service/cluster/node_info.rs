@@ -1,0 +1,87 @@
+//! Information about this node and its peers that every authenticated client may know.
+//!
+//! Nothing here depends on topics, groups or users, so nothing here takes a principal.
+
+use std::sync::Arc;
+
+use highwater_proto::v1;
+use tokio::sync::watch;
+
+use crate::cluster::{Node, ReadyState};
+use crate::groups::Groups;
+use crate::schedules::Schedules;
+use crate::schemas::Schemas;
+use crate::service::{NodeId, NodeView, Service};
+use crate::transactions::Transactions;
+
+/// The node and its coordinators, without authorization. See [`Service::internals_for_node`].
+pub(crate) struct Internals<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) groups: &'a Groups,
+    pub(crate) transactions: &'a Transactions,
+    pub(crate) schedules: &'a Schedules,
+    pub(crate) schemas: &'a Schemas,
+}
+
+impl Service {
+    pub(crate) fn node_id(&self) -> NodeId {
+        self.node.id()
+    }
+
+    /// The cluster's ID; empty before the node has joined one.
+    pub(crate) fn cluster_id(&self) -> String {
+        self.node.shared_view().cluster_id.clone()
+    }
+
+    /// The addresses and rack of a member of the cluster.
+    pub(crate) fn node_view(&self, node: NodeId) -> Option<NodeView> {
+        self.node.shared_view().nodes.get(&node).cloned()
+    }
+
+    pub(crate) fn broker_info(&self) -> v1::BrokerInfo {
+        v1::BrokerInfo {
+            cluster_id: self.cluster_id(),
+            node_id: self.node.id(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            feature_level: self.node.feature_level(),
+        }
+    }
+
+    pub(crate) fn ready_state(&self) -> ReadyState {
+        let mut state = self.node.ready_state();
+        if !state.ready {
+            let mismatches = self.tls_mismatches().into_values();
+            state
+                .checks
+                .extend(mismatches.map(|why| format!("{} peers: {why}", ReadyState::WAITING)));
+        }
+        state
+    }
+
+    /// Logs the unprotected listeners once the node is ready: only then does it know whether its
+    /// cluster requires authentication.
+    pub(crate) async fn warn_about_listeners(self: Arc<Self>, mut ready: watch::Receiver<bool>) {
+        if ready.wait_for(|is_ready| *is_ready).await.is_ok() {
+            for warning in self.config.listener_warnings(self.auth_state() == v1::AuthState::On) {
+                tracing::warn!("{warning}");
+            }
+        }
+    }
+
+    /// Becomes true when the node begins to shut down.
+    pub(crate) fn watch_stopping(&self) -> watch::Receiver<bool> {
+        self.node.watch_stopping()
+    }
+
+    /// Unchecked access for `rpc/peers/` only. Its callers are other nodes, which authorize a
+    /// client's request before they forward it.
+    pub(crate) fn internals_for_node(&self) -> Internals<'_> {
+        Internals {
+            node: &self.node,
+            groups: &self.groups,
+            transactions: &self.transactions,
+            schedules: &self.schedules,
+            schemas: &self.schemas,
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Configuration as Kafka's tools read and change it: by resource, with Kafka's own keys.
+
+mod broker;
+mod group;
+mod rates;
+
+use std::collections::BTreeMap;
+
+use highwater_proto::v1;
+
+pub(crate) use self::rates::RateSetting;
+use super::authorizer::checks::decide;
+use super::topic_config::{self, Setting, ValueKind};
+use super::{Service, TopicView, replication_factor};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::error::{Argument, BrokerError};
+
+const NOT_CONFIGURABLE: &str = "only topics, brokers and groups have a configuration";
+
+/// A resource that has a configuration in Kafka.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ConfigResource<'a> {
+    Topic(&'a str),
+    /// A node by its ID, or the defaults of all nodes if empty.
+    Broker(&'a str),
+    Group(&'a str),
+    /// Loggers and client metrics, which belong to the cluster.
+    Other,
+}
+
+impl<'a> ConfigResource<'a> {
+    fn resource(self) -> Resource<'a> {
+        match self {
+            Self::Topic(name) => Resource::Topic(name),
+            Self::Group(name) => Resource::Group(name),
+            Self::Broker(_) | Self::Other => Resource::Cluster,
+        }
+    }
+}
+
+/// The type of a [`ConfigResource`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ConfigKind {
+    Topic,
+    Broker,
+    Group,
+    Other,
+}
+
+/// A change of a configuration.
+#[derive(Debug, Default)]
+pub(crate) struct ConfigChange {
+    pub(crate) set: BTreeMap<String, String>,
+    pub(crate) unset: Vec<String>,
+    pub(crate) list_changes: Vec<ListChange>,
+    /// Whether `set` is the whole configuration. `unset` then has all other keys of a topic.
+    is_replacement: bool,
+}
+
+/// Items to add to the list that a key holds, or to remove from it.
+#[derive(Debug)]
+pub(crate) struct ListChange {
+    pub(crate) key: String,
+    pub(crate) is_append: bool,
+    /// Separated by commas.
+    pub(crate) items: String,
+}
+
+impl ConfigChange {
+    /// Sets these keys and resets all others. The change does not depend on the current
+    /// configuration, so it also resets a key that is set concurrently.
+    pub(crate) fn replacing(set: BTreeMap<String, String>) -> Self {
+        let others = topic_config::key_names().filter(|key| !set.contains_key(*key));
+        Self {
+            unset: others.map(str::to_owned).collect(),
+            set,
+            list_changes: Vec::new(),
+            is_replacement: true,
+        }
+    }
+}
+
+impl Service {
+    /// Returns the names of the visible resources of one kind. A group is listed if a key is set for
+    /// it, whether or not it exists. Requires DESCRIBE_CONFIGS or `see` on the cluster.
+    pub(crate) fn list_config_resources(
+        &self,
+        principal: &Principal,
+        kind: ConfigKind,
+    ) -> Result<Vec<String>, BrokerError> {
+        let operation = self.config_operation(principal, Right::See, Resource::Cluster);
+        self.authorize_operation(principal, operation, Resource::Cluster, Right::See)?;
+        let cluster = self.current_cluster(principal)?;
+        let view = self.node.shared_view();
+        let is_visible = |group: &&String| self.may_see(principal, Resource::Group(group));
+        Ok(match kind {
+            ConfigKind::Topic => cluster.topics().map(|topic| topic.name.clone()).collect(),
+            ConfigKind::Broker => cluster.nodes().map(|node| node.id.to_string()).collect(),
+            ConfigKind::Group => view.configured_groups().filter(is_visible).cloned().collect(),
+            ConfigKind::Other => Vec::new(),
+        })
+    }
+
+    pub(crate) fn describe_config(
+        &self,
+        principal: &Principal,
+        target: ConfigResource<'_>,
+    ) -> Result<Vec<Setting>, BrokerError> {
+        let resource = target.resource();
+        let operation = match target {
+            ConfigResource::Group(_) => self.config_operation(principal, Right::See, resource),
+            _ => Operation::DESCRIBE_CONFIGS,
+        };
+        self.authorize_operation(principal, operation, resource, Right::See)?;
+        match target {
+            ConfigResource::Topic(name) => Ok(topic_settings(&*self.known_topic(name)?)),
+            ConfigResource::Broker(id) => self.broker_settings(id),
+            ConfigResource::Group(name) => self.group_settings(name),
+            ConfigResource::Other => Err(invalid_resource(NOT_CONFIGURABLE.to_owned())),
+        }
+    }
+
+    pub(crate) async fn alter_config(
+        &self,
+        principal: &Principal,
+        target: ConfigResource<'_>,
+        change: ConfigChange,
+        validate_only: bool,
+    ) -> Result<(), BrokerError> {
+        if let ConfigResource::Broker(id) = target {
+            return self.alter_rates(principal, id, change, validate_only).await;
+        }
+        if let ConfigResource::Group(name) = target {
+            return self.alter_group_config(principal, name, change, validate_only).await.map(drop);
+        }
+        let ConfigResource::Topic(name) = target else {
+            let operation = Operation::ALTER_CONFIGS;
+            self.authorize_operation(principal, operation, target.resource(), Right::Admin)?;
+            return Err(invalid_resource(NOT_CONFIGURABLE.to_owned()));
+        };
+        let node = self.authorize_on_topic(principal, &[Operation::ALTER_CONFIGS], name).await?;
+        let ConfigChange { mut set, unset, list_changes, .. } = change;
+        if !list_changes.is_empty() {
+            // The list may just have been changed through another node.
+            node.confirm_metadata().await?;
+        }
+        let topic = self.known_topic(name)?;
+        for change in list_changes {
+            let value = change.applied_to(&topic)?;
+            set.insert(change.key, value);
+        }
+        let name = name.to_owned();
+        let mut request = v1::TopicServiceUpdateRequest { name, set, unset, partitions: 0 };
+        match validate_only {
+            true => self.check_update(&mut request).map(drop),
+            false => self.apply_update(principal, &node, request, Vec::new()).await,
+        }
+    }
+
+    /// Returns the operation to check for reading (`see`) or changing (`admin`) a configuration.
+    ///
+    /// Except on topics, these permissions are not stored with Kafka's operations on configurations.
+    /// The permission therefore stands in, unless a rule decides Kafka's operation.
+    fn config_operation(
+        &self,
+        principal: &Principal,
+        right: Right,
+        resource: Resource<'_>,
+    ) -> Operation {
+        let of_kafka = match right {
+            Right::Admin => Operation::ALTER_CONFIGS,
+            _ => Operation::DESCRIBE_CONFIGS,
+        };
+        let (access, of_right) = (self.access(), right.required_operation());
+        let decision = |operation| decide(&access, principal, operation, resource);
+        match (decision(of_kafka), decision(of_right)) {
+            (Err(None), Ok(())) => of_right,
+            _ => of_kafka,
+        }
+    }
+}
+
+impl ListChange {
+    /// The new value of the list.
+    fn applied_to(&self, topic: &TopicView) -> Result<String, BrokerError> {
+        let settings = topic_settings(topic);
+        let list = settings.iter().find(|it| it.name == self.key && it.kind == ValueKind::List);
+        let list = list.ok_or_else(|| self.not_a_list())?;
+        Ok(changed_list(&list.value, self.is_append, &self.items))
+    }
+
+    fn not_a_list(&self) -> BrokerError {
+        BrokerError::InvalidArgument {
+            field: Argument::TopicConfig.with_value(&self.key),
+            why: "is not a list, so items cannot be appended or subtracted".to_owned(),
+        }
+    }
+}
+
+fn topic_settings(topic: &TopicView) -> Vec<Setting> {
+    topic_config::settings(&topic.config, replication_factor(topic))
+}
+
+fn changed_list(list: &str, is_append: bool, items: &str) -> String {
+    let split = |text: &str| -> Vec<String> {
+        let items = text.split(',').map(|item| item.trim().to_owned());
+        items.filter(|item| !item.is_empty()).collect()
+    };
+    let (mut list, items) = (split(list), split(items));
+    for item in items {
+        if !is_append {
+            list.retain(|kept| *kept != item);
+        } else if !list.contains(&item) {
+            list.push(item);
+        }
+    }
+    list.join(",")
+}
+
+fn invalid_resource(why: String) -> BrokerError {
+    BrokerError::InvalidArgument { field: "resource".to_owned(), why }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_items_are_appended_and_subtracted() {
+        assert_eq!(changed_list("compact", true, "delete"), "compact,delete");
+        assert_eq!(changed_list("delete, compact", true, "delete"), "delete,compact");
+        assert_eq!(changed_list("compact,delete", false, "delete,other"), "compact");
+        assert_eq!(changed_list("", true, "0:1,1:2"), "0:1,1:2");
+    }
+}

@@ -1,0 +1,85 @@
+//! Rack-aware reads: selects the nearest replica, and checks that it stays in sync.
+//!
+//! The leader redirects a client that sends its rack to an in-sync replica in that rack. The
+//! replica serves what it knows to be committed, and periodically checks with the leader that it is
+//! still in sync. If it is not, or the leader does not respond, it redirects its clients to the
+//! leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
+use highwater_proto::internal;
+
+use crate::cluster::{GroupId, NodeId};
+use crate::replica::PartitionHandle;
+use crate::service::partitions::describe::DescribeFor;
+use crate::service::{FetchTarget, Service};
+
+/// Interval between checks that a partition is read from the right replica.
+pub(crate) const REPLICA_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Consecutive failed in-sync checks after which a replica stops serving reads.
+pub(crate) const IN_SYNC_FAILURES_MAX: u32 = 2;
+/// Timeout for a leader's response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Service {
+    /// Returns another node in `rack` with an in-sync replica of a partition that this node leads,
+    /// or `None` to read here. Partitions are spread over the candidates.
+    pub(super) fn nearest_node(
+        &self,
+        handle: &PartitionHandle,
+        partition: u32,
+        rack: &str,
+    ) -> Option<NodeId> {
+        let view = self.node.shared_view();
+        let is_in_rack = |node: &NodeId| view.nodes.get(node).is_some_and(|it| it.rack == rack);
+        if rack.is_empty() || is_in_rack(&self.node.id()) {
+            return None;
+        }
+        let is_eligible = |node: &NodeId| {
+            let is_leaving = view.nodes.get(node).is_none_or(|it| it.is_draining);
+            is_in_rack(node) && !is_leaving && self.node.is_alive(*node)
+        };
+        let near: Vec<NodeId> = handle.status().in_sync.into_iter().filter(is_eligible).collect();
+        let at = usize::try_from(partition).unwrap_or(0) % near.len().max(1);
+        near.get(at).copied()
+    }
+
+    /// Returns the node to redirect a fetch to, if this node leads the partition. A fetch whose
+    /// position needs validation is not redirected, because only the leader can reject it.
+    pub(super) fn redirect_target(&self, target: &FetchTarget, rack: &str) -> Option<NodeId> {
+        let (_, handle) = self.node.route(&target.topic, "", target.partition).ok()?;
+        let is_valid = !target.needs_validation(&handle);
+        self.nearest_node(&handle, target.partition, rack).filter(|_| is_valid)
+    }
+
+    /// Returns the Raft groups in `groups` whose leaders report this node's replica as in sync.
+    pub(super) async fn in_sync_here(&self, groups: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
+        let own = self.node.id();
+        let view = self.node.shared_view();
+        let mut by_leader: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+        for group in groups {
+            if let Some((leader, _)) = view.leaders.get(&group) {
+                by_leader.entry(*leader).or_default().push(group);
+            }
+        }
+        let requests = by_leader.into_iter().map(|(leader, group_ids)| async move {
+            if leader == own {
+                let led =
+                    self.led_partitions_here(group_ids.into_iter(), DescribeFor::Health).await;
+                return led.into_iter().map(|(group, state)| (group, state.in_sync)).collect();
+            }
+            let Ok(address) = self.node.internal_address_of(leader) else { return Vec::new() };
+            let request = internal::GetPartitionsRequest { group_ids, wants_ends: false };
+            let response = self.calls.get_partitions(&address, request);
+            let Ok(Ok(response)) = tokio::time::timeout(RESPONSE_TIMEOUT, response).await else {
+                return Vec::new();
+            };
+            let states = response.groups.into_iter();
+            states.filter_map(|it| Some((it.group_id, it.partition?.in_sync))).collect()
+        });
+        let states = join_all(requests).await.into_iter().flatten();
+        states.filter(|(_, in_sync)| in_sync.contains(&own)).map(|(group, _)| group).collect()
+    }
+}

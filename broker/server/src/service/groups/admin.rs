@@ -1,0 +1,172 @@
+//! Lists, describes and deletes consumer groups on behalf of a caller.
+//!
+//! Coordinators report everything. The node that the caller is connected to checks the permissions
+//! and removes hidden topics, so the filtering also works while other nodes run an older version.
+
+use highwater_proto::coverage::Coverage;
+use highwater_proto::v1;
+
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::groups::{DescribedGroup, GroupSummary};
+use crate::service::authorizer::groups::{hide_topics, hide_topics_of_members};
+use crate::service::{CallError, GatheredResults, GroupKind, GroupReport, Service};
+
+impl Service {
+    /// Lists the visible groups of the whole cluster, by name.
+    pub(crate) async fn list_groups(
+        &self,
+        principal: &Principal,
+    ) -> Result<GatheredResults<v1::GroupListing>, BrokerError> {
+        let mut groups = self.gather_listings().await?;
+        groups.items.retain(|it| self.may_list_group(principal, &it.group));
+        Ok(groups)
+    }
+
+    /// Lists the visible groups that this node coordinates, with the partitions of the offsets
+    /// topic that the list covers.
+    pub(crate) async fn list_coordinated_groups(
+        &self,
+        principal: &Principal,
+        kind: GroupKind,
+    ) -> Result<(Vec<v1::GroupListing>, Coverage), BrokerError> {
+        let (mut listed, coverage) = self.groups_here_with_coverage(kind).await?;
+        listed.retain(|it| self.may_list_group(principal, &it.group));
+        Ok((listed, coverage))
+    }
+
+    /// Lists this node's groups for Kafka's ListGroups, where DESCRIBE on the cluster makes all
+    /// groups visible. The other listings omit groups that the caller may not describe, because
+    /// their callers then describe each listed group.
+    pub(crate) async fn list_kafka_groups(
+        &self,
+        principal: &Principal,
+    ) -> Result<Vec<GroupSummary>, BrokerError> {
+        let mut listed = self.groups.list().await?;
+        if !self.has_all_coordinators() {
+            // Clients merge every broker's list, so groups without a coordinator would be left out
+            // silently.
+            return Err(BrokerError::NotReady { why: "a group coordinator is missing".into() });
+        }
+        let sees_all = self.has_permission(principal, Operation::DESCRIBE, Resource::Cluster);
+        listed.retain(|it| {
+            (sees_all || self.may_see(principal, Resource::Group(&it.group)))
+                && !self.is_named_after_hidden_topic(principal, &it.group)
+        });
+        Ok(listed)
+    }
+
+    /// Describes a group that this node coordinates. Requires `see` on the group.
+    pub(crate) async fn describe_group(
+        &self,
+        principal: &Principal,
+        group: String,
+    ) -> Result<v1::GroupServiceDescribeResponse, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(&group))?;
+        let mut described = self.describe_group_here(group).await?;
+        hide_topics(&mut described, self.topic_filter(principal));
+        Ok(described)
+    }
+
+    /// Describes a group that this node coordinates, with the encoded subscriptions and assignments
+    /// of classic members. Requires `see` on the group.
+    pub(crate) async fn describe_kafka_group(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<DescribedGroup, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(group))?;
+        let mut described = self.groups.describe(group).await?;
+        hide_topics_of_members(&mut described, self.topic_filter(principal));
+        Ok(described)
+    }
+
+    /// The operations that `principal` may do on a group, as Kafka's bit field (KIP-430).
+    pub(crate) fn group_operations(&self, principal: &Principal, group: &str) -> i32 {
+        self.authorized_operations(principal, Resource::Group(group))
+    }
+
+    /// Describes a group with its lag, wherever its coordinator is. Requires `see` on the group.
+    pub(crate) async fn group_report(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<GroupReport, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(group))?;
+        let described = self.describe_groups(vec![group.to_owned()], "").await?;
+        let GatheredResults { mut items, failures } =
+            self.visible_reports(principal, described).await;
+        let mut report = items.pop().ok_or_else(|| match failures.into_iter().next() {
+            // The coordinator that did not respond may have the group.
+            Some(why) => BrokerError::NotReady { why },
+            None => BrokerError::UnknownGroup { group: group.to_owned() },
+        })?;
+        self.add_pending_offsets(principal, &mut report).await;
+        Ok(report)
+    }
+
+    /// Describes each group in `groups` that exists and is visible, with its lag.
+    pub(crate) async fn group_reports(
+        &self,
+        principal: &Principal,
+        mut groups: Vec<String>,
+    ) -> Result<GatheredResults<GroupReport>, BrokerError> {
+        groups.retain(|group| self.may_list_group(principal, group));
+        let described = self.describe_groups(groups, "").await?;
+        Ok(self.visible_reports(principal, described).await)
+    }
+
+    /// Describes the visible groups that read a topic, with their lag. Requires `see` on the topic.
+    pub(crate) async fn group_reports_of_topic(
+        &self,
+        principal: &Principal,
+        topic: &str,
+    ) -> Result<GatheredResults<GroupReport>, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Topic(topic))?;
+        let mut described = self.describe_groups(Vec::new(), topic).await?;
+        described.items.retain(|it| self.may_list_group(principal, &it.group));
+        Ok(self.visible_reports(principal, described).await)
+    }
+
+    /// Deletes an empty group with its offsets in all topics, or a share group with its own queues.
+    /// As in Kafka, DELETE on the group suffices, unless a deny rule protects one of those.
+    pub(crate) async fn delete_group(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<(), BrokerError> {
+        self.authorize_group_deletion(principal, group).await?;
+        self.delete_group_here(group).await
+    }
+
+    /// Like [`Self::delete_group`], wherever the coordinator is.
+    pub(crate) async fn delete_group_anywhere(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<(), CallError> {
+        let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
+        self.at_coordinator(
+            async { Ok(self.delete_group(principal, group).await?) },
+            |address| async move { self.calls.forward_delete_group(&address, request).await.map(drop) },
+        )
+        .await?;
+        self.invalidate_statistics();
+        Ok(())
+    }
+
+    /// Adds the lag after removing hidden topics, so that totals do not include them.
+    async fn visible_reports(
+        &self,
+        principal: &Principal,
+        described: GatheredResults<v1::GroupServiceDescribeResponse>,
+    ) -> GatheredResults<GroupReport> {
+        let GatheredResults { mut items, failures } = described;
+        let mut is_visible = self.topic_filter(principal);
+        for group in &mut items {
+            hide_topics(group, &mut is_visible);
+        }
+        GatheredResults { items: self.with_lag(principal, items).await, failures }
+    }
+}

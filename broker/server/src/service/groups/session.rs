@@ -1,0 +1,133 @@
+//! A member of a consumer group that is connected through a stream.
+//!
+//! A member that joins with another member's ID or static ID inherits that member's partitions
+//! until it releases them. A session may therefore own partitions of topics that were not
+//! authorized at the join.
+
+use std::collections::BTreeSet;
+
+use highwater_proto::v1;
+use tokio::sync::{mpsc, watch};
+
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::groups::{
+    Heartbeat, JoinSpec, MemberConnection, MemberOffset, MemberProtocol, OwnedPartition, ToMember,
+};
+use crate::net::wait_until_set;
+use crate::service::{FaultPoint, Service};
+
+/// An authorized member's connection to its coordinator.
+pub(crate) struct GroupSession<'a> {
+    service: &'a Service,
+    principal: &'a Principal,
+    /// The member's join parameters. `principal` may consume all of its topics.
+    spec: JoinSpec,
+    connection: MemberConnection,
+    inbox: mpsc::Receiver<ToMember>,
+    stopping: watch::Receiver<bool>,
+}
+
+/// A coordinator's message that only [`GroupSession::open`] can read.
+pub(crate) struct SealedMessage(ToMember);
+
+impl Service {
+    /// Joins a group. Requires `consume` on the group and on every topic.
+    pub(crate) async fn join_group<'a>(
+        &'a self,
+        principal: &'a Principal,
+        init: v1::JoinInit,
+    ) -> Result<GroupSession<'a>, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Group(&init.group))?;
+        for topic in &init.topics {
+            self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+        }
+        let options = self.groups.options();
+        let spec = JoinSpec {
+            session_timeout: options.session_timeout(init.session_timeout_ms),
+            progress_timeout: options.progress_timeout(init.progress_timeout_ms),
+            member_id: init.member_id,
+            static_id: init.static_id,
+            client_id: init.client.map(|client| client.client_id).unwrap_or_default(),
+            client_host: principal.host().to_owned(),
+            topics: init.topics.into_iter().collect(),
+            assignor: None,
+            protocol: MemberProtocol::Native,
+        };
+        let (connection, inbox) = self.groups.join(&init.group, spec.clone(), init.returns).await?;
+        let stopping = self.node.watch_stopping();
+        Ok(GroupSession { service: self, principal, spec, connection, inbox, stopping })
+    }
+}
+
+impl GroupSession<'_> {
+    /// Returns the member's join parameters, including the timeouts that the broker chose.
+    pub(crate) fn spec(&self) -> &JoinSpec {
+        &self.spec
+    }
+
+    /// Waits for the coordinator's next message. Unlike [`Self::open`], this is cancel safe.
+    pub(crate) async fn receive(&mut self) -> Result<SealedMessage, BrokerError> {
+        let message = tokio::select! {
+            message = self.inbox.recv() => message,
+            () = wait_until_set(&mut self.stopping) => None,
+        };
+        message.map(SealedMessage).ok_or(BrokerError::NotCoordinator { leader: None })
+    }
+
+    /// Prepares a message for the member: withholds inherited partitions of hidden topics, and
+    /// advances offsets whose records retention has deleted.
+    pub(crate) async fn open(&self, SealedMessage(mut message): SealedMessage) -> ToMember {
+        let ToMember::Assignment { partitions, .. } = &mut message else { return message };
+        let mut is_visible = self.service.topic_filter(self.principal);
+        let mut is_hidden = |topic: &str| !self.spec.topics.contains(topic) && !is_visible(topic);
+        let hidden = partitions.extract_if(.., |it| is_hidden(&it.owned.topic));
+        let hidden: Vec<OwnedPartition> = hidden.map(|it| it.owned).collect();
+        if !hidden.is_empty() {
+            // The member cannot release partitions that it never receives, so release them here.
+            // Their previous reader is already fenced.
+            self.connection.release(hidden).await;
+        }
+        let skipped = self.service.skip_deleted_offsets(partitions).await;
+        if !skipped.is_empty() {
+            self.connection.skip_deleted(skipped).await;
+        }
+        message
+    }
+
+    /// Passes offsets to the coordinator, whose response arrives as a message. After an error
+    /// nothing is stored and no response follows.
+    pub(crate) async fn commit(
+        &self,
+        request_id: u64,
+        offsets: Vec<MemberOffset>,
+    ) -> Result<(), BrokerError> {
+        let topics: BTreeSet<&str> = offsets.iter().map(|it| it.owned.topic.as_str()).collect();
+        for topic in topics {
+            if !self.spec.topics.contains(topic) {
+                self.service.authorize(self.principal, Right::Consume, Resource::Topic(topic))?;
+            }
+            self.service.check_fault(FaultPoint::Commit, topic)?;
+        }
+        self.connection.commit(request_id, offsets).await;
+        Ok(())
+    }
+
+    pub(crate) async fn heartbeat(&self, heartbeat: Heartbeat) {
+        self.connection.heartbeat(heartbeat).await;
+    }
+
+    /// Releases partitions that the member has stopped reading.
+    pub(crate) async fn release(&self, partitions: Vec<OwnedPartition>) {
+        self.connection.release(partitions).await;
+    }
+
+    pub(crate) async fn leave(&self) {
+        self.connection.leave().await;
+    }
+
+    /// Ends the connection. The member stays in the group until its session times out.
+    pub(crate) async fn disconnect(self) {
+        self.connection.disconnected().await;
+    }
+}

@@ -1,0 +1,100 @@
+//! Cluster-wide statistics for the console: rates, lag, disk use and connected clients (ADR 41).
+//!
+//! Each node measures its own rates ([`meter`]) and reports them on request ([`report`]). The node
+//! that serves a page merges all reports ([`snapshot`]), reuses the result for a while ([`cached`]),
+//! and filters and indexes it once for each user ([`visible`]).
+
+mod cached;
+mod meter;
+mod report;
+mod snapshot;
+mod visible;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+
+use self::cached::Cached;
+use self::meter::Meter;
+pub(crate) use self::meter::SAMPLE_INTERVAL;
+use self::snapshot::Snapshot;
+pub(crate) use self::snapshot::{
+    ClientStatistics, GroupStatistics, NodeStatistics, Throughput, TopicStatistics,
+};
+pub(crate) use self::visible::{Statistics, TopicOrder};
+use super::health::{Findings, Health};
+use crate::access::{AuthMethod, CLIENT_ID_BYTES_MAX, Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::net::{ClientIdentity, ClientListing, ConnectedClients};
+use crate::service::Service;
+use crate::service::groups::lag::PartitionOffset;
+
+/// What a node keeps for the console's statistics.
+#[derive(Default)]
+pub(in crate::service) struct Monitor {
+    meter: Mutex<Meter>,
+    clients: Arc<ConnectedClients>,
+    snapshot: Arc<Cached<Snapshot>>,
+    health: Arc<Cached<Findings>>,
+    /// The timestamps of the events that groups will consume next.
+    timestamps: Mutex<HashMap<PartitionOffset, i64>>,
+}
+
+impl Service {
+    /// Returns recent statistics of the topics, groups, nodes and clients that `principal` may see.
+    pub(crate) async fn statistics(self: &Arc<Self>, principal: &Principal) -> Arc<Statistics> {
+        let service = Arc::clone(self);
+        let take = move || async move { service.take_snapshot().await }.boxed();
+        let snapshot = self.monitor.snapshot.get(&self.clock, &self.tasks, take).await;
+        self.visible_statistics(principal, &snapshot)
+    }
+
+    /// Like [`Self::health`], but a large cluster's result may be some seconds old.
+    pub(crate) async fn recent_health(
+        self: &Arc<Self>,
+        principal: &Principal,
+    ) -> Result<Health, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Cluster)?;
+        let cached = &self.monitor.health;
+        if cached.latest().is_some_and(|findings| findings.live_nodes != self.live_nodes()) {
+            cached.invalidate(&*self.clock);
+        }
+        let service = Arc::clone(self);
+        let examine = move || {
+            async move {
+                let partitions = service.node.shared_view().topics.partition_count();
+                (service.examine_twice().await, partitions)
+            }
+            .boxed()
+        };
+        let findings = cached.get(&self.clock, &self.tasks, examine).await;
+        Ok(self.report_health(principal, &findings))
+    }
+
+    /// Makes the next statistics reflect a change that a user has just made.
+    pub(in crate::service) fn invalidate_statistics(&self) {
+        self.monitor.snapshot.invalidate(&*self.clock);
+    }
+
+    /// Lists a connection among the connected clients, as the sender of its first request.
+    pub(crate) fn list_connection(
+        &self,
+        listing: &ClientListing,
+        caller: &Principal,
+        protocol: &'static str,
+    ) {
+        listing.enter(&self.monitor.clients, || {
+            let is_anonymous = *caller.auth_method() == AuthMethod::Anonymous;
+            let client_id = caller.client_id();
+            let identity = ClientIdentity {
+                user: if is_anonymous { "" } else { caller.name() }.to_owned(),
+                client_id: client_id[..client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX)].into(),
+                host: caller.host().to_owned(),
+                protocol,
+            };
+            (identity, self.clock.wall_ms())
+        });
+    }
+}

@@ -1,0 +1,278 @@
+//! Reads, commits and resets a group's offsets for callers that are not members.
+
+use std::collections::BTreeSet;
+
+use futures::stream::{StreamExt, TryStreamExt};
+use highwater_proto::v1;
+
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::cluster::peer::PeerError;
+use crate::error::BrokerError;
+use crate::groups::{CommittedOffset, NewOffset};
+use crate::service::consume::fetch::start;
+use crate::service::error::{CallError, from_peer};
+use crate::service::{Cursor, FaultPoint, Service};
+
+/// The number of positions that a reset resolves concurrently.
+const LOOKUP_CONCURRENCY: usize = 16;
+/// The feature level from which every coordinator stores a forwarded cursor that moves backwards.
+const CURSOR_REWIND_LEVEL: u32 = 6;
+
+impl Service {
+    /// Commits offsets of an empty group that this node coordinates, all or none. Offsets only
+    /// move forward. Requires `consume` on the group and on every topic.
+    pub(crate) async fn commit_offsets(
+        &self,
+        principal: &Principal,
+        request: v1::CommitOffsetsRequest,
+    ) -> Result<v1::CommitOffsetsResponse, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Group(&request.group))?;
+        let topics: BTreeSet<&str> = request.offsets.iter().map(|it| it.topic.as_str()).collect();
+        for topic in topics {
+            self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+            self.check_fault(FaultPoint::Commit, topic)?;
+        }
+        let offsets = request.offsets.into_iter().map(new_offset).collect();
+        self.groups.commit(&request.group, offsets).await?;
+        Ok(v1::CommitOffsetsResponse {})
+    }
+
+    /// Returns the offsets of a group that this node coordinates, in the topics that `principal`
+    /// may see. Requires `see` on the group.
+    pub(crate) async fn fetch_offsets(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<v1::FetchOffsetsResponse, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Group(group))?;
+        let mut fetched = self.fetch_offsets_here(group).await?;
+        let mut is_visible = self.topic_filter(principal);
+        fetched.offsets.retain(|it| is_visible(&it.topic));
+        Ok(fetched)
+    }
+
+    /// Resets the offsets of an empty group that this node coordinates. Requires `admin` on the
+    /// group and `see` on the topic.
+    pub(crate) async fn reset_offsets(
+        &self,
+        principal: &Principal,
+        request: v1::ResetOffsetsRequest,
+    ) -> Result<v1::ResetOffsetsResponse, CallError> {
+        self.authorize_reset(principal, &request).await?;
+        self.reset_offsets_here(request).await
+    }
+
+    /// Like [`Self::reset_offsets`], wherever the coordinator is. A dry run requires only `see` on
+    /// the group and the topic, since that permission already reveals the same offsets.
+    pub(crate) async fn reset_offsets_anywhere(
+        &self,
+        principal: &Principal,
+        request: v1::ResetOffsetsRequest,
+    ) -> Result<v1::ResetOffsetsResponse, CallError> {
+        if request.dry_run {
+            self.authorize(principal, Right::See, Resource::Group(&request.group))?;
+            self.authorize(principal, Right::See, Resource::Topic(&request.topic))?;
+        } else {
+            self.authorize_reset(principal, &request).await?;
+        }
+        let forwarded = request.clone();
+        let is_dry_run = request.dry_run;
+        let reset = self.at_coordinator(self.reset_offsets_here(request), |address| async move {
+            self.calls.forward_reset_offsets(&address, forwarded).await
+        });
+        let reset = reset.await?;
+        if !is_dry_run {
+            self.invalidate_statistics();
+        }
+        Ok(reset)
+    }
+
+    /// Fails unless `principal` may publish to all of `topics`, for a caller that must know before
+    /// it publishes to the first.
+    pub(crate) fn check_may_publish<'a>(
+        &self,
+        principal: &Principal,
+        mut topics: impl Iterator<Item = &'a String>,
+    ) -> Result<(), BrokerError> {
+        topics.try_for_each(|it| self.authorize(principal, Right::Publish, Resource::Topic(it)))
+    }
+
+    async fn authorize_reset(
+        &self,
+        principal: &Principal,
+        request: &v1::ResetOffsetsRequest,
+    ) -> Result<(), BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Group(&request.group)).await?;
+        self.authorize(principal, Right::See, Resource::Topic(&request.topic))
+    }
+
+    /// Returns the offset to which a reset would move each partition.
+    async fn reset_positions(
+        &self,
+        request: &v1::ResetOffsetsRequest,
+    ) -> Result<Vec<v1::CommittedOffset>, CallError> {
+        let topic = self.topic(&request.topic, "", false).await?;
+        let all = 0..u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+        let partitions = match request.partitions.is_empty() {
+            true => all.collect(),
+            false => request.partitions.clone(),
+        };
+        futures::stream::iter(partitions)
+            .map(|partition| self.reset_position(request, &topic.id, partition))
+            .buffered(LOOKUP_CONCURRENCY)
+            .try_collect()
+            .await
+    }
+
+    async fn reset_position(
+        &self,
+        request: &v1::ResetOffsetsRequest,
+        topic_id: &str,
+        partition: u32,
+    ) -> Result<v1::CommittedOffset, CallError> {
+        let to = request.to.unwrap_or(start());
+        let offset = self.offset_of(&request.topic, topic_id, partition, to).await?;
+        Ok(v1::CommittedOffset {
+            topic: request.topic.clone(),
+            topic_id: topic_id.to_owned(),
+            partition,
+            offset,
+            ..Default::default()
+        })
+    }
+
+    /// Resets the offsets of a group that this node coordinates. A dry run only returns them.
+    pub(crate) async fn reset_offsets_here(
+        &self,
+        request: v1::ResetOffsetsRequest,
+    ) -> Result<v1::ResetOffsetsResponse, CallError> {
+        let offsets = self.reset_positions(&request).await?;
+        let new = offsets.iter().cloned().map(new_offset).collect();
+        self.groups.reset(&request.group, new, request.dry_run).await?;
+        Ok(v1::ResetOffsetsResponse { offsets })
+    }
+
+    /// Stores a cursor's offsets, even lower ones, for an empty group that this node coordinates.
+    pub(crate) async fn commit_offsets_here(
+        &self,
+        request: v1::CommitOffsetsRequest,
+    ) -> Result<v1::CommitOffsetsResponse, BrokerError> {
+        let offsets = request.offsets.into_iter().map(new_offset).collect();
+        let dry_run = false;
+        self.groups.reset(&request.group, offsets, dry_run).await?;
+        Ok(v1::CommitOffsetsResponse {})
+    }
+
+    /// Returns the committed offsets of a group that this node coordinates.
+    pub(crate) async fn fetch_offsets_here(
+        &self,
+        group: &str,
+    ) -> Result<v1::FetchOffsetsResponse, BrokerError> {
+        let committed = self.groups.fetch(group).await?.committed;
+        let offset = |((topic, partition), committed): (_, CommittedOffset)| v1::CommittedOffset {
+            topic,
+            partition,
+            offset: committed.offset,
+            metadata: committed.metadata,
+            committed_at_ms: committed.committed_at_ms,
+            topic_id: committed.topic_id,
+        };
+        Ok(v1::FetchOffsetsResponse { offsets: committed.into_iter().map(offset).collect() })
+    }
+
+    /// Returns a group's committed offsets, wherever its coordinator is.
+    pub(in crate::service) async fn fetch_offsets_anywhere(
+        &self,
+        group: &str,
+    ) -> Result<v1::FetchOffsetsResponse, CallError> {
+        let request = v1::FetchOffsetsRequest { group: group.to_owned() };
+        self.at_coordinator(
+            async { Ok(self.fetch_offsets_here(group).await?) },
+            |address| async move { self.calls.forward_fetch_offsets(&address, request).await },
+        )
+        .await
+    }
+
+    /// Runs `local`. If another node coordinates the group, calls `forward` with that node's
+    /// address.
+    pub(in crate::service) async fn at_coordinator<T, Forwarded>(
+        &self,
+        local: impl Future<Output = Result<T, CallError>>,
+        forward: impl FnOnce(String) -> Forwarded,
+    ) -> Result<T, CallError>
+    where
+        Forwarded: Future<Output = Result<T, PeerError>>,
+    {
+        match local.await {
+            Err(CallError::Local(BrokerError::NotCoordinator { leader: Some(leader) }))
+                if leader != self.node.id() =>
+            {
+                forward(self.node.internal_address_of(leader)?).await.map_err(from_peer)
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Commits a reader's cursor for a group, wherever the coordinator is. An earlier cursor moves
+    /// the group back. Requires `consume` on the group and on the topic.
+    pub(crate) async fn commit_cursor(
+        &self,
+        principal: &Principal,
+        group: &str,
+        cursor: &Cursor,
+    ) -> Result<(), CallError> {
+        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
+        self.check_cursor(cursor).await?;
+        // The coordinator assumes that a new commit refers to the current log, so first rewind any
+        // position that a recovery has truncated.
+        let cursor = &self.rewind_truncated(cursor).await?;
+        if self.node.feature_level() < CURSOR_REWIND_LEVEL {
+            self.reject_rewind(group, cursor).await?;
+        }
+        let offset = |(partition, offset): (&u32, &i64)| v1::CommittedOffset {
+            topic: cursor.topic.clone(),
+            topic_id: cursor.topic_id.clone(),
+            partition: *partition,
+            offset: *offset,
+            ..Default::default()
+        };
+        let offsets = cursor.next.iter().map(offset).collect();
+        let request = v1::CommitOffsetsRequest { group: group.to_owned(), offsets };
+        self.commit_offsets_anywhere(request).await
+    }
+
+    /// Like [`Self::commit_offsets_here`], wherever the coordinator is.
+    pub(in crate::service) async fn commit_offsets_anywhere(
+        &self,
+        request: v1::CommitOffsetsRequest,
+    ) -> Result<(), CallError> {
+        let forwarded = request.clone();
+        let stored = self.at_coordinator(
+            async { Ok(self.commit_offsets_here(request).await?) },
+            |address| async move { self.calls.forward_commit_offsets(&address, forwarded).await },
+        );
+        stored.await.map(drop)
+    }
+
+    /// Rejects a cursor that an older coordinator would accept without storing it.
+    async fn reject_rewind(&self, group: &str, cursor: &Cursor) -> Result<(), CallError> {
+        let committed = self.fetch_offsets_anywhere(group).await?.offsets;
+        let is_ahead = |it: &v1::CommittedOffset| {
+            it.topic_id == cursor.topic_id
+                && cursor.next.get(&it.partition).is_some_and(|next| *next < it.offset)
+        };
+        if !committed.iter().any(is_ahead) {
+            return Ok(());
+        }
+        let why = "is before the group's committed offsets, which is possible only after \
+                   'broker-cli cluster finalize'; until then, use 'broker-cli group reset-offsets'";
+        Err(BrokerError::InvalidArgument { field: "next".to_owned(), why: why.to_owned() }.into())
+    }
+}
+
+fn new_offset(offset: v1::CommittedOffset) -> NewOffset {
+    let v1::CommittedOffset { topic, topic_id, partition, offset, metadata, .. } = offset;
+    NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch: None }
+}

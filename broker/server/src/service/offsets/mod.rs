@@ -1,0 +1,4 @@
+//! Consumer groups' committed offsets.
+
+mod committed;
+pub(super) mod kafka;

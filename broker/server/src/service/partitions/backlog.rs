@@ -1,0 +1,233 @@
+//! Measures what a consumer can read in ranges of offsets, at the partitions' leaders (ADR 46).
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use highwater_proto::internal::{GroupRange, MeasureBacklogsRequest};
+use highwater_proto::v1;
+
+use super::record_counter::{END_READS_MAX, RecordCounter};
+use crate::access::{Principal, Resource, Right};
+use crate::cluster::{GroupId, NodeId};
+use crate::error::BrokerError;
+use crate::replica::{PartitionHandle, TRANSACTIONS_LEVEL, Visibility};
+use crate::service::groups::lag::PartitionOffset;
+use crate::service::isolation::Isolation;
+use crate::service::{Service, wire_offset};
+use crate::transactions::{PAGE_MAX, UNFINISHED_STATES};
+
+/// The most ranges in a client's request.
+const RANGES_MAX: usize = 1_000;
+/// Maximum reads to count the records of one range.
+const COUNT_READS_MAX: u32 = 8;
+/// After this time, a leader only finds the last record of each remaining range of a request.
+const COUNT_TIME_MAX: Duration = Duration::from_millis(300);
+/// Maximum reads to find that record.
+const LATE_END_READS_MAX: u32 = 4;
+/// Timeout for a leader's response, and for the names of transactions.
+pub(in crate::service) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Offsets of a partition, which its Raft group identifies.
+pub(in crate::service) type OffsetRange = (GroupId, Range<i64>);
+
+impl Service {
+    /// Measures ranges of a topic. Requires `see` on the topic.
+    pub(crate) async fn measure_topic(
+        &self,
+        principal: &Principal,
+        request: &v1::BacklogServiceMeasureRequest,
+        isolation: Isolation,
+    ) -> Result<Vec<v1::PartitionBacklog>, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Topic(&request.topic))?;
+        let invalid = |why| BrokerError::InvalidArgument { field: "ranges".to_owned(), why };
+        let count = request.ranges.len();
+        if count > RANGES_MAX {
+            return Err(invalid(format!("{count} exceeds the maximum of {RANGES_MAX}")));
+        }
+        let topic = self.topic(&request.topic, "", false).await?;
+        let locate = |&v1::PartitionRange { partition, start, end }| {
+            if start < 0 || end < start {
+                return Err(invalid(format!("{start} to {end} is not a valid range of offsets")));
+            }
+            // The client may know of a new partition before this node does.
+            Ok(topic.partitions.get(partition as usize).map(|it| (it.group, start..end)))
+        };
+        let located: Vec<_> = request.ranges.iter().map(locate).collect::<Result<_, _>>()?;
+        let ranges: Vec<OffsetRange> = located.iter().flatten().cloned().collect();
+        let mut measured = self.measure(&ranges, isolation).await.into_iter();
+        let mut backlogs: Vec<v1::PartitionBacklog> = located
+            .iter()
+            .map(|range| range.as_ref().and_then(|_| measured.next()?).unwrap_or_default())
+            .collect();
+        if request.wants_names {
+            let blocking = backlogs.iter_mut().filter_map(|it| it.held_by.as_mut()).collect();
+            self.name_transactions(principal, blocking).await;
+        }
+        Ok(backlogs)
+    }
+
+    /// Counts the committed records of ranges, by their start. Omits a range if its leader does not
+    /// respond.
+    pub(in crate::service) async fn count_records(
+        &self,
+        ranges: BTreeMap<PartitionOffset, i64>,
+    ) -> HashMap<PartitionOffset, u64> {
+        let ranges: Vec<OffsetRange> =
+            ranges.into_iter().map(|((group, start), end)| (group, start..end)).collect();
+        let measured = self.measure(&ranges, Isolation::Committed).await;
+        let counts = ranges.into_iter().zip(measured);
+        counts
+            .filter_map(|((group, range), it)| Some(((group, range.start), it?.records)))
+            .collect()
+    }
+
+    /// Returns the backlog in each range, or `None` if its leader does not respond. Idle Raft groups
+    /// stay asleep.
+    pub(in crate::service) async fn measure(
+        &self,
+        ranges: &[OffsetRange],
+        isolation: Isolation,
+    ) -> Vec<Option<v1::PartitionBacklog>> {
+        if self.node.feature_level() < TRANSACTIONS_LEVEL {
+            return ranges.iter().map(|(_, range)| Some(without_gaps(range))).collect();
+        }
+        let mut by_leader: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
+        for (index, (group, _)) in ranges.iter().enumerate() {
+            let leader = match self.node.replica(*group).is_some_and(|it| it.is_leader()) {
+                true => Some(self.node.id()),
+                false => self.node.leader_of(*group).filter(|node| self.node.is_alive(*node)),
+            };
+            if let Some(leader) = leader {
+                by_leader.entry(leader).or_default().push(index);
+            }
+        }
+        let requests = by_leader.into_iter().map(|(leader, indexes)| async move {
+            let to_wire = |index: &usize| {
+                let (group_id, Range { start, end }) = ranges[*index];
+                GroupRange { group_id, start, end }
+            };
+            let request = MeasureBacklogsRequest {
+                ranges: indexes.iter().map(to_wire).collect(),
+                is_uncommitted: isolation == Isolation::Uncommitted,
+            };
+            let measured = tokio::time::timeout(RESPONSE_TIMEOUT, self.measure_at(leader, request));
+            (indexes, measured.await.ok().flatten().unwrap_or_default())
+        });
+        let mut backlogs = vec![None; ranges.len()];
+        for (indexes, measured) in join_all(requests).await {
+            for (index, backlog) in indexes.into_iter().zip(measured) {
+                backlogs[index] = backlog.is_known.then_some(backlog);
+            }
+        }
+        backlogs
+    }
+
+    async fn measure_at(
+        &self,
+        leader: NodeId,
+        request: MeasureBacklogsRequest,
+    ) -> Option<Vec<v1::PartitionBacklog>> {
+        if leader == self.node.id() {
+            return self.measure_here(request).await.ok();
+        }
+        let address = self.node.internal_address_of(leader).ok()?;
+        Some(self.calls.measure_backlogs(&address, request).await.ok()?.backlogs)
+    }
+
+    /// Measures ranges of the partitions that this node leads. The others are unknown.
+    pub(crate) async fn measure_here(
+        &self,
+        request: MeasureBacklogsRequest,
+    ) -> Result<Vec<v1::PartitionBacklog>, BrokerError> {
+        let visibility =
+            if request.is_uncommitted { Visibility::Uncommitted } else { Visibility::Committed };
+        let route = |GroupRange { group_id, start, end }| {
+            let handle = self.node.replica(group_id).filter(PartitionHandle::is_leader)?;
+            Some((handle, u64::try_from(start).ok()?..u64::try_from(end).ok()?))
+        };
+        let ranges: Vec<_> = request.ranges.into_iter().map(route).collect();
+        let clock = Arc::clone(&self.clock);
+        let measure_all = move || {
+            let count_until = clock.monotonic() + COUNT_TIME_MAX;
+            let measure_one = |led: Option<(PartitionHandle, Range<u64>)>| {
+                let (handle, range) = led?;
+                measure_range(&handle, range, visibility, clock.monotonic() < count_until).ok()
+            };
+            Ok(ranges.into_iter().map(measure_one).map(Option::unwrap_or_default).collect())
+        };
+        self.run_blocking("counting records", measure_all).await
+    }
+
+    /// Fills in the names of the transactions that `principal` may see.
+    pub(in crate::service) async fn name_transactions(
+        &self,
+        principal: &Principal,
+        blocking: Vec<&mut v1::BlockingTransaction>,
+    ) {
+        let producer_ids: BTreeSet<i64> = blocking.iter().map(|it| it.producer_id).collect();
+        if producer_ids.is_empty() {
+            return;
+        }
+        let request = v1::TransactionServiceListRequest {
+            producer_ids: producer_ids.into_iter().take(PAGE_MAX as usize).collect(),
+            states: UNFINISHED_STATES.map(i32::from).into(),
+            ..Default::default()
+        };
+        let listing = self.list_transactions(principal, request, None);
+        // The producer ID still identifies a transaction if a coordinator does not respond.
+        let Ok(Ok(listed)) = tokio::time::timeout(RESPONSE_TIMEOUT, listing).await else { return };
+        let names: HashMap<i64, String> = listed
+            .transactions
+            .into_iter()
+            .filter_map(|it| Some((it.producer?.id, it.name)))
+            .collect();
+        for transaction in blocking {
+            transaction.name = names.get(&transaction.producer_id).cloned().unwrap_or_default();
+        }
+    }
+}
+
+/// Returns the backlog of a range in which every offset is a record.
+fn without_gaps(range: &Range<i64>) -> v1::PartitionBacklog {
+    v1::PartitionBacklog {
+        is_known: true,
+        records: u64::try_from(range.end - range.start).unwrap_or(0),
+        end_offset: range.end.max(range.start),
+        ..Default::default()
+    }
+}
+
+fn measure_range(
+    handle: &PartitionHandle,
+    range: Range<u64>,
+    visibility: Visibility,
+    has_time: bool,
+) -> Result<v1::PartitionBacklog, BrokerError> {
+    let start = range.start.max(handle.log_start_offset());
+    let end = range.end.min(handle.readable_end_offset(visibility));
+    let (end_reads, count_reads) =
+        if has_time { (END_READS_MAX, COUNT_READS_MAX) } else { (LATE_END_READS_MAX, 0) };
+    let counter = |reads_left| RecordCounter { handle, visibility, reads_left };
+    let records_end = counter(end_reads).records_end(start..end)?;
+    Ok(v1::PartitionBacklog {
+        is_known: true,
+        records: counter(count_reads).count(start..records_end)?,
+        end_offset: wire_offset(if records_end > start { records_end } else { range.start }),
+        held_by: blocking_transaction(handle),
+        is_uncompacted: handle.superseding_end_offset() <= range.start,
+        leader_epoch: handle.leader_epoch(),
+    })
+}
+
+fn blocking_transaction(handle: &PartitionHandle) -> Option<v1::BlockingTransaction> {
+    let oldest = handle.open_transactions().into_iter().next()?;
+    Some(v1::BlockingTransaction {
+        name: String::new(),
+        producer_id: oldest.producer.id,
+        stable_offset: wire_offset(oldest.first_offset.max(handle.log_start_offset())),
+        started_at_ms: oldest.started_at_ms,
+    })
+}

@@ -1,0 +1,261 @@
+//! Conditional publishing through any node: validates conditions, selects the partition that they
+//! apply to, and claims fences. The leader evaluates them (`replica/core/conditions.rs`).
+
+use bytes::Bytes;
+use futures::future::join_all;
+use highwater_proto::batch::BatchHeader;
+use highwater_proto::conditions::{SeveralPartitions, check_name, common_partition};
+use highwater_proto::partitioner::partition_for_key;
+use highwater_proto::v1;
+use prost::Message;
+
+use super::append::AppendMode;
+use crate::access::{Principal, Resource, Right};
+use crate::error::{BrokerError, ConditionError, check_feature_level};
+use crate::net::InFlight;
+use crate::replica::{
+    CONDITIONS_LEVEL, Expectations, FINGERPRINTS_LEVEL, stamp_fingerprint, stamp_idempotency_key,
+    stamped_fingerprint,
+};
+use crate::service::cluster::visible::count;
+use crate::service::error::{CallError, from_leader};
+use crate::service::fault_hook::FaultPoint;
+use crate::service::{
+    BatchOrigin, Service, produce_timeout, reject_internal_topic, wire_offset, with_deferred_inputs,
+};
+
+/// An expected offset that no partition reaches. Duplicates are detected first, so a batch with it
+/// only looks up its idempotency key.
+const LOOKUP_OFFSET: i64 = i64::MAX;
+
+/// The conditions of a request that may be forwarded.
+#[derive(Clone, Debug)]
+pub(crate) struct RequestConditions {
+    pub(crate) conditions: v1::PublishConditions,
+    /// The ID that the topic must have; empty for any.
+    pub(crate) topic_id: String,
+}
+
+/// Validated conditions.
+pub(super) struct ValidConditions {
+    pub(super) expected: Expectations,
+    pub(super) idempotency_key: Option<String>,
+}
+
+impl Service {
+    /// Validates a batch's conditions, and checks that the cluster supports them.
+    pub(super) fn validate_conditions(
+        &self,
+        conditions: v1::PublishConditions,
+        acks: v1::Acks,
+    ) -> Result<ValidConditions, BrokerError> {
+        let v1::PublishConditions { expected_offset, fence, idempotency_key } = conditions;
+        if acks != v1::Acks::QuorumFsync {
+            return Err(invalid("acks", "a batch with conditions needs quorum-fsync".to_owned()));
+        }
+        let offset = expected_offset.map(|offset| {
+            let why = || format!("{offset} is not a valid offset");
+            u64::try_from(offset).map_err(|_| invalid("expected_offset", why()))
+        });
+        let offset = offset.transpose()?;
+        if let Some(claim) = &fence {
+            check_name(&claim.name).map_err(|why| invalid("fence", why))?;
+        }
+        if let Some(key) = &idempotency_key {
+            check_name(key).map_err(|why| invalid("idempotency_key", why))?;
+        }
+        self.check_conditions_level()?;
+        Ok(ValidConditions { expected: Expectations { offset, fence }, idempotency_key })
+    }
+
+    fn check_conditions_level(&self) -> Result<(), BrokerError> {
+        check_feature_level("conditional publishing", CONDITIONS_LEVEL, self.node.feature_level())
+    }
+
+    /// Stamps a validated batch with its idempotency key. It keeps the fingerprint of an HTTP
+    /// request if the cluster can store that.
+    pub(super) fn stamp_key(
+        &self,
+        batch: &[u8],
+        header: &BatchHeader,
+        key: &str,
+    ) -> Result<(Bytes, BatchHeader), BrokerError> {
+        let is_supported = self.node.feature_level() >= FINGERPRINTS_LEVEL;
+        Ok(match stamped_fingerprint(header).filter(|_| is_supported) {
+            Some(fingerprint) => stamp_fingerprint(batch, key, fingerprint)?,
+            None => stamp_idempotency_key(batch, key)?,
+        })
+    }
+
+    /// Appends one batch to each of several partitions, unless one of them knows the idempotency
+    /// key from a different request. Returns each partition's outcome.
+    pub(super) async fn produce_each_if(
+        &self,
+        in_flight: &InFlight,
+        mut requests: Vec<v1::ProduceRequest>,
+        required: &RequestConditions,
+    ) -> Vec<Result<v1::ProduceResponse, CallError>> {
+        let mut outcomes = Vec::with_capacity(requests.len());
+        if requests.len() > 1 && required.conditions.idempotency_key.is_some() {
+            let mut lookup = required.clone();
+            lookup.conditions.expected_offset = Some(LOOKUP_OFFSET);
+            let found = self.send_each_if(in_flight, &requests, &lookup).await;
+            for (request, outcome) in std::mem::take(&mut requests).into_iter().zip(found) {
+                match outcome.as_ref().map_err(CallError::reason) {
+                    Err("ID_REUSED") => return vec![outcome],
+                    Err("WRONG_OFFSET") => requests.push(request),
+                    _ => outcomes.push(outcome),
+                }
+            }
+        }
+        outcomes.extend(self.send_each_if(in_flight, &requests, required).await);
+        outcomes
+    }
+
+    async fn send_each_if(
+        &self,
+        in_flight: &InFlight,
+        requests: &[v1::ProduceRequest],
+        required: &RequestConditions,
+    ) -> Vec<Result<v1::ProduceResponse, CallError>> {
+        let mut sends = Vec::with_capacity(requests.len());
+        for request in requests {
+            let attempt = move || self.produce_if_at_leader(in_flight, request.clone(), required);
+            sends.push(self.node.retry_at_leader(attempt));
+        }
+        with_deferred_inputs(join_all(sends)).await
+    }
+
+    /// Assigns partitions to records, so that a retry of the request selects the same ones. An
+    /// expected offset or a fence requires a single partition.
+    pub(super) async fn place_records(
+        &self,
+        name: &str,
+        required: &RequestConditions,
+        records: &mut [(Option<u32>, v1::Record)],
+    ) -> Result<(), BrokerError> {
+        let RequestConditions { conditions, topic_id } = required;
+        if records.is_empty() {
+            return Err(invalid("records", "there is nothing to publish".to_owned()));
+        }
+        reject_internal_topic(name)?;
+        let partitions = count(self.topic(name, topic_id, true).await?.partitions.len());
+        let idempotency_key = conditions.idempotency_key.as_deref();
+        if conditions.expected_offset.is_some() || conditions.fence.is_some() {
+            let selectors = records.iter().map(|(requested, it)| (*requested, it.key.as_deref()));
+            let common = common_partition(selectors, idempotency_key, partitions)
+                .map_err(|SeveralPartitions(a, b)| ConditionError::SeveralPartitions(a, b))?;
+            let partition = common.ok_or_else(|| {
+                let why = format!(
+                    "topic '{name}' has {partitions} partitions, so an expected offset or a fence needs a partition or a key"
+                );
+                invalid("partition", why)
+            })?;
+            records.iter_mut().for_each(|(requested, _)| *requested = Some(partition));
+        } else if let Some(key) = idempotency_key {
+            let partition = partition_for_key(key.as_bytes(), partitions.max(1));
+            for (requested, _) in records.iter_mut().filter(|(_, record)| record.key.is_none()) {
+                requested.get_or_insert(partition);
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends one batch with conditions to one partition, locally or by forwarding it once.
+    async fn produce_if_at_leader(
+        &self,
+        in_flight: &InFlight,
+        request: v1::ProduceRequest,
+        required: &RequestConditions,
+    ) -> Result<v1::ProduceResponse, CallError> {
+        let request = v1::ConditionalProduceRequest {
+            request: Some(request),
+            conditions: Some(required.conditions.clone()),
+            topic_id: required.topic_id.clone(),
+        };
+        let address = match self.produce_if_here(in_flight, request.clone()).await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
+        };
+        self.calls.forward_conditional_produce(&address, request).await.map_err(from_leader)
+    }
+
+    /// Appends one batch with conditions that another node has authorized and forwarded.
+    pub(crate) async fn produce_if_for_node(
+        &self,
+        in_flight: &InFlight,
+        request: v1::ConditionalProduceRequest,
+    ) -> Result<v1::ProduceResponse, BrokerError> {
+        let is_lookup =
+            request.conditions.as_ref().and_then(|it| it.expected_offset) == Some(LOOKUP_OFFSET);
+        let produced = self.produce_if_here(in_flight, request).await;
+        // The forwarding node counts only its own errors.
+        match &produced {
+            Err(BrokerError::Condition(ConditionError::WrongOffset { .. })) if is_lookup => {}
+            Err(error) => self.metrics.produce_failed(error.reason()),
+            Ok(_) => {}
+        }
+        produced
+    }
+
+    async fn produce_if_here(
+        &self,
+        in_flight: &InFlight,
+        request: v1::ConditionalProduceRequest,
+    ) -> Result<v1::ProduceResponse, BrokerError> {
+        let v1::ConditionalProduceRequest { request, conditions, topic_id } = request;
+        let mode = AppendMode::Conditional(Box::new(conditions.unwrap_or_default()));
+        let request = request.unwrap_or_default();
+        self.produce_here(in_flight, request, topic_id, BatchOrigin::Native, mode).await
+    }
+
+    /// Claims a fence in any partition, wherever its leader is. A claim is a write, so it needs the
+    /// permission to publish and counts towards that quota.
+    pub(crate) async fn claim_fence(
+        &self,
+        principal: &Principal,
+        request: &v1::ClaimFenceRequest,
+    ) -> Result<v1::ClaimFenceResponse, CallError> {
+        let topic = Resource::Topic(&request.topic);
+        self.authorize(principal, Right::Publish, topic)?;
+        if self.throttle_publish(principal, request.encoded_len() as u64).await?.is_throttled() {
+            self.reauthorize(principal, Right::Publish, topic)?;
+        }
+        self.node.retry_at_leader(|| self.claim_fence_at_leader(request)).await
+    }
+
+    async fn claim_fence_at_leader(
+        &self,
+        request: &v1::ClaimFenceRequest,
+    ) -> Result<v1::ClaimFenceResponse, CallError> {
+        let address = match self.claim_fence_here(request).await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
+        };
+        self.calls.forward_claim_fence(&address, request.clone()).await.map_err(from_leader)
+    }
+
+    /// Claims a fence in a partition that this node leads; a forwarded request ends here.
+    pub(crate) async fn claim_fence_here(
+        &self,
+        request: &v1::ClaimFenceRequest,
+    ) -> Result<v1::ClaimFenceResponse, BrokerError> {
+        let v1::ClaimFenceRequest { topic, topic_id, partition, name } = request;
+        check_name(name).map_err(|why| invalid("name", why))?;
+        reject_internal_topic(topic)?;
+        self.check_conditions_level()?;
+        self.check_fault(FaultPoint::Publish, topic)?;
+        let (_, handle) = self.node.route(topic, topic_id, *partition)?;
+        let claimed =
+            tokio::time::timeout(produce_timeout(0), handle.claim_fence(name.clone())).await;
+        let why = "the claim was not committed within its timeout";
+        let claimed = claimed.map_err(|_| BrokerError::OutcomeUnknown { why })??;
+        self.metrics.fence_claimed();
+        let next_offset = wire_offset(claimed.next_offset);
+        Ok(v1::ClaimFenceResponse { epoch: claimed.epoch, next_offset })
+    }
+}
+
+fn invalid(field: &str, why: String) -> BrokerError {
+    BrokerError::InvalidArgument { field: field.to_owned(), why }
+}

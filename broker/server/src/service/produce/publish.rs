@@ -1,0 +1,324 @@
+//! Publishing through any node: forwards batches to their leaders.
+//!
+//! `partitioning` turns records into batches, and `append` validates batches.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use highwater_proto::batch::Compression;
+use highwater_proto::v1;
+use prost::Message;
+
+use super::partitioning::{PartitionedBatches, PublishError};
+use super::size_limits::batch_limits;
+use crate::access::{Principal, Resource, Right};
+use crate::cluster::topic_config::TopicConfig;
+use crate::error::BrokerError;
+use crate::fingerprint::Fingerprint;
+use crate::net::{ByteBudget, InFlight};
+use crate::replica::{CONDITIONS_LEVEL, stamp_fingerprint};
+use crate::service::audit::AUDIT_TOPIC;
+use crate::service::error::{CallError, from_leader};
+use crate::service::quotas::throttle::PrepaidQuota;
+use crate::service::{AppendMode, BatchOrigin, RequestConditions, Service, with_deferred_inputs};
+use crate::traces;
+
+/// The permission to publish one request to a topic. It is obtained before the request's body is
+/// read, so that a denied or throttled request takes no memory.
+pub(crate) struct PublishPermit<'a> {
+    service: &'a Service,
+    principal: &'a Principal,
+    topic: &'a str,
+    deposit: PrepaidQuota,
+}
+
+/// The outcome of a request with records.
+pub(crate) struct Published {
+    /// The partition and offset of each record.
+    pub(crate) positions: Vec<(u32, i64)>,
+    /// Whether an earlier request with the same idempotency key had written all of them.
+    pub(crate) is_duplicate: bool,
+}
+
+impl PublishPermit<'_> {
+    /// Whether the cluster is known to be at a feature level without conditional publishing.
+    pub(crate) fn predates_conditions(&self) -> bool {
+        self.service.node.shared_member_view().is_ok_and(|it| it.feature_level < CONDITIONS_LEVEL)
+    }
+
+    /// Returns the topic's `max.message.bytes`, or `None` if the topic does not exist yet.
+    pub(crate) fn record_bytes_max(&self) -> Option<usize> {
+        let topic = self.service.node.topic(self.topic, "").ok()?;
+        Some(batch_limits(&TopicConfig::read(&topic.config)).record_bytes_max)
+    }
+
+    /// Publishes records, and returns the partition and offset of each.
+    pub(crate) async fn publish(
+        self,
+        in_flight: &InFlight,
+        partition: Option<u32>,
+        records: Vec<v1::Record>,
+    ) -> Result<Vec<(u32, i64)>, CallError> {
+        let records = records.into_iter().map(|record| (partition, record)).collect();
+        self.publish_each(in_flight, records).await.map_err(|rejected| rejected.error)
+    }
+
+    /// Stores records that are published later.
+    pub(crate) async fn schedule(
+        self,
+        schedules: Vec<v1::NewSchedule>,
+        request_id: u64,
+    ) -> Result<Vec<v1::Schedule>, PublishError> {
+        let Self { service, principal, topic, deposit } = self;
+        let request =
+            v1::ScheduleServiceCreateRequest { topic: topic.to_owned(), schedules, request_id };
+        service.reconcile_quota(deposit, || request.encoded_len() as u64);
+        service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
+        service.authorize_auto_creation(principal, topic)?;
+        let fingerprint = (request_id != 0).then(|| Fingerprint::of_schedules(&request.schedules));
+        service.store_schedules(principal, request, fingerprint, None).await
+    }
+
+    /// Like [`Self::publish`], but each record may ask for its own partition.
+    pub(crate) async fn publish_each(
+        self,
+        in_flight: &InFlight,
+        records: Vec<(Option<u32>, v1::Record)>,
+    ) -> Result<Vec<(u32, i64)>, PublishError> {
+        Ok(self.publish_if(in_flight, records, None).await?.positions)
+    }
+
+    /// Like [`Self::publish_each`], with optional conditions. A repeated idempotency key must come
+    /// with the same records.
+    pub(crate) async fn publish_if(
+        self,
+        in_flight: &InFlight,
+        mut records: Vec<(Option<u32>, v1::Record)>,
+        conditions: Option<v1::PublishConditions>,
+    ) -> Result<Published, PublishError> {
+        let Self { service, principal, topic, deposit } = self;
+        let bytes = || records.iter().map(|(_, record)| record.encoded_len() as u64).sum();
+        service.reconcile_quota(deposit, bytes);
+        service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
+        service.authorize_auto_creation(principal, topic)?;
+        let required =
+            conditions.map(|conditions| RequestConditions { conditions, topic_id: String::new() });
+        if let Some(required) = &required {
+            service.place_records(topic, required, &mut records).await?;
+        }
+        let key = required.as_ref().and_then(|it| it.conditions.idempotency_key.as_deref());
+        let keyed = key.map(|key| (key, Fingerprint::of_records(&records)));
+        let PartitionedBatches { mut batches, record_partitions } =
+            service.partition_records(topic, Compression::None, records, required.as_ref()).await?;
+        if let Some((key, contents)) = keyed {
+            // It covers the whole request, so that every partition detects a change to any record.
+            let fingerprint = contents.in_partitions(&record_partitions);
+            for (_, batch) in &mut batches {
+                *batch = stamp_fingerprint(batch, key, fingerprint).map_err(BrokerError::from)?.0;
+            }
+        }
+        let request = v1::ProduceRequest { topic: topic.to_owned(), ..Default::default() };
+        let acks =
+            service.produce_each(in_flight, &request, batches, required.as_ref()).await?.acks;
+        let is_duplicate = required.is_some() && acks.iter().all(|ack| ack.duplicate);
+        let mut next: BTreeMap<u32, i64> =
+            acks.into_iter().map(|ack| (ack.partition, ack.base_offset)).collect();
+        let offsets = record_partitions.into_iter().map(|partition| {
+            let next = next.entry(partition).or_default();
+            *next += 1;
+            (partition, *next - 1)
+        });
+        Ok(Published { positions: offsets.collect(), is_duplicate })
+    }
+}
+
+impl Service {
+    /// Publishes to any partition, wherever its leader is.
+    pub(crate) async fn produce(
+        &self,
+        principal: &Principal,
+        in_flight: &InFlight,
+        mut request: v1::ProduceRequest,
+        required: Option<&RequestConditions>,
+    ) -> Result<v1::ProduceResponse, CallError> {
+        let topic = Resource::Topic(&request.topic);
+        self.authorize(principal, Right::Publish, topic)?;
+        if self.throttle_publish(principal, request.encoded_len() as u64).await?.is_throttled() {
+            self.reauthorize(principal, Right::Publish, topic)?;
+        }
+        self.authorize_auto_creation(principal, &request.topic)?;
+        let batches = self.take_batches(&mut request, required).await?;
+        self.produce_each(in_flight, &request, batches, required).await
+    }
+
+    /// Authorizes one request that publishes records to `topic`, and waits until the principal's
+    /// quota admits a body of `bytes`, if that size is known.
+    pub(crate) async fn begin_publish<'a>(
+        &'a self,
+        principal: &'a Principal,
+        topic: &'a str,
+        bytes: Option<u64>,
+    ) -> Result<PublishPermit<'a>, BrokerError> {
+        self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
+        let deposit = self.prepay_body(principal, bytes).await?;
+        Ok(PublishPermit { service: self, principal, topic, deposit })
+    }
+
+    async fn produce_each(
+        &self,
+        in_flight: &InFlight,
+        request: &v1::ProduceRequest,
+        batches: Vec<(u32, Bytes)>,
+        required: Option<&RequestConditions>,
+    ) -> Result<v1::ProduceResponse, CallError> {
+        let requests = batches.into_iter().map(|(partition, batch)| v1::ProduceRequest {
+            topic: request.topic.clone(),
+            partition: Some(partition),
+            acks: request.acks,
+            batch,
+            timeout_ms: request.timeout_ms,
+            ..v1::ProduceRequest::default()
+        });
+        let outcomes = match required {
+            // Boxed, so that it does not enlarge the future of every request.
+            Some(required) => {
+                Box::pin(self.produce_each_if(in_flight, requests.collect(), required)).await
+            }
+            None => {
+                let produced = requests.map(|one| async move {
+                    let attempt =
+                        || self.produce_at_leader(in_flight, one.clone(), BatchOrigin::Native);
+                    self.node.retry_at_leader(attempt).await
+                });
+                with_deferred_inputs(join_all(produced)).await
+            }
+        };
+        let mut acks = Vec::new();
+        let mut failed = None;
+        for outcome in outcomes {
+            match outcome {
+                Ok(response) => acks.extend(response.acks),
+                Err(error) => failed = failed.or(Some(error)),
+            }
+        }
+        match failed {
+            None => Ok(v1::ProduceResponse { acks }),
+            Some(error) => {
+                if let CallError::Local(error) = &error {
+                    self.metrics.produce_failed(error.reason());
+                }
+                if acks.is_empty() {
+                    return Err(error);
+                }
+                let why = "some partitions accepted their records and others failed";
+                Err(BrokerError::OutcomeUnknown { why }.into())
+            }
+        }
+    }
+
+    /// Appends one batch to one partition, locally or by forwarding it once.
+    pub(in crate::service) async fn produce_at_leader(
+        &self,
+        in_flight: &InFlight,
+        request: v1::ProduceRequest,
+        origin: BatchOrigin,
+    ) -> Result<v1::ProduceResponse, CallError> {
+        let here =
+            self.produce_here(in_flight, request.clone(), String::new(), origin, AppendMode::Plain);
+        let address = match here.await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
+        };
+        match self.calls.forward_produce(&address, request).await {
+            Ok(response) => {
+                for ack in &response.acks {
+                    traces::record_publish_events(ack.append_time_ms, &*self.clock);
+                }
+                Ok(response)
+            }
+            Err(error) => Err(from_leader(error)),
+        }
+    }
+
+    /// Appends a batch that another node has authorized and forwarded, or that holds that node's
+    /// audit records.
+    pub(crate) async fn produce_for_node(
+        &self,
+        in_flight: &InFlight,
+        request: v1::ProduceRequest,
+    ) -> Result<v1::ProduceResponse, BrokerError> {
+        let origin = match request.topic == AUDIT_TOPIC {
+            true => BatchOrigin::Internal,
+            false => BatchOrigin::Native,
+        };
+        self.produce_here(in_flight, request, String::new(), origin, AppendMode::Plain).await
+    }
+
+    /// Appends one batch to a partition that this node leads.
+    pub(super) async fn produce_here(
+        &self,
+        in_flight: &InFlight,
+        request: v1::ProduceRequest,
+        topic_id: String,
+        origin: BatchOrigin,
+        mode: AppendMode,
+    ) -> Result<v1::ProduceResponse, BrokerError> {
+        let partition = request.partition.ok_or_else(|| BrokerError::InvalidArgument {
+            field: "partition".to_owned(),
+            why: "is required for an encoded batch".to_owned(),
+        })?;
+        let batch = v1::ProduceBatch {
+            request_id: 0,
+            topic: request.topic.clone(),
+            topic_id,
+            partition,
+            acks: request.acks,
+            batch: request.batch,
+            timeout_ms: request.timeout_ms,
+        };
+        let enqueued = self.enqueue(in_flight, batch, origin, mode, true).await?;
+        let ack = self.wait_for_append(enqueued, 0, request.topic, partition).await?;
+        Ok(v1::ProduceResponse { acks: vec![ack] })
+    }
+
+    /// Moves a request's encoded batch or its records into one batch per partition.
+    async fn take_batches(
+        &self,
+        request: &mut v1::ProduceRequest,
+        required: Option<&RequestConditions>,
+    ) -> Result<Vec<(u32, Bytes)>, CallError> {
+        let reject = |field: &str, why: &str| {
+            Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() }
+                .into())
+        };
+        let (batch, records) = (mem::take(&mut request.batch), mem::take(&mut request.records));
+        let partition = request.partition;
+        match (batch.is_empty(), records.is_empty(), partition) {
+            (true, true, _) => return reject("records", "there is nothing to publish"),
+            (false, false, _) => return reject("batch", "set either records or batch, not both"),
+            (false, true, None) => return reject("partition", "is required for an encoded batch"),
+            (false, true, Some(partition)) => return Ok(vec![(partition, batch)]),
+            (true, false, _) => {}
+        }
+        let Ok(compression) = v1::Compression::try_from(request.compression) else {
+            return reject("compression", "not a known codec");
+        };
+        let mut records: Vec<_> = records.into_iter().map(|record| (partition, record)).collect();
+        if let Some(required) = required {
+            self.place_records(&request.topic, required, &mut records).await?;
+        }
+        let partitioned =
+            self.partition_records(&request.topic, compression.into(), records, required).await;
+        partitioned.map(|it| it.batches).map_err(|rejected| rejected.error)
+    }
+}
+
+impl Service {
+    /// Returns in-flight limits for forwarded batches, equal to those of one client connection.
+    pub(crate) fn forwarded_in_flight(&self, node: Arc<ByteBudget>) -> InFlight {
+        InFlight::new(self.config.limits.in_flight_bytes, node, Arc::clone(&self.metrics))
+    }
+}

@@ -1,0 +1,157 @@
+//! Restores records at their original offsets, preserving the gaps between them.
+//!
+//! The backup format is the client's concern.
+
+use bytes::Bytes;
+use highwater_proto::batch::{self, BatchError, BatchHeader, BatchLimits};
+use highwater_proto::v1;
+
+use crate::access::Principal;
+use crate::error::BrokerError;
+use crate::net::InFlight;
+use crate::replica::{AppendTicket, PartitionHandle};
+use crate::service::error::{CallError, from_leader};
+use crate::service::{Service, reject_internal_topic, with_deferred_inputs};
+
+/// A restore of one partition in progress.
+struct PartitionRestore<'a> {
+    handle: &'a PartitionHandle,
+    /// The log end offset once all pending appends are written.
+    end: u64,
+    pending: Vec<AppendTicket>,
+}
+
+impl Service {
+    /// Restores a part of a partition, wherever its leader is.
+    pub(crate) async fn restore(
+        &self,
+        principal: &Principal,
+        in_flight: &InFlight,
+        request: &v1::TopicServiceRestoreRequest,
+    ) -> Result<v1::TopicServiceRestoreResponse, CallError> {
+        self.authorize_restore(principal, &request.name).await?;
+        self.node.retry_at_leader(|| self.restore_at_leader(in_flight, request)).await
+    }
+
+    async fn restore_at_leader(
+        &self,
+        in_flight: &InFlight,
+        request: &v1::TopicServiceRestoreRequest,
+    ) -> Result<v1::TopicServiceRestoreResponse, CallError> {
+        let address = match self.restore_here(in_flight, request).await {
+            Ok(response) => return Ok(response),
+            Err(error) => self.node.forwarding_address(error)?,
+        };
+        self.calls.forward_restore(&address, request.clone()).await.map_err(from_leader)
+    }
+
+    /// Restores a part of a partition that this node leads; a forwarded request ends here.
+    pub(crate) async fn restore_here(
+        &self,
+        in_flight: &InFlight,
+        request: &v1::TopicServiceRestoreRequest,
+    ) -> Result<v1::TopicServiceRestoreResponse, BrokerError> {
+        reject_internal_topic(&request.name)?;
+        self.topic(&request.name, "", false).await?;
+        let (_, handle) = self.node.route(&request.name, "", request.partition)?;
+        let end = offset("from", request.from)?;
+        let to = offset("to", request.to)?;
+        // The topic's limit does not apply: it may have been lowered since a batch was published.
+        let (batches, limits) = (request.batches.clone(), self.stored_limits());
+        let check = move || validate_batches(batches, end, &limits);
+        let (batches, batches_end) =
+            handle.decompressor().check_restored(&self.tasks, &request.name, check).await?;
+        if to < batches_end {
+            return Err(invalid(
+                "to",
+                format!("the batches end at offset {batches_end}, after {to}"),
+            ));
+        }
+        let bytes = batches.iter().map(|(batch, _)| batch.len()).sum();
+        let _permit = in_flight.acquire(bytes).await;
+        let mut restore = PartitionRestore { handle: &handle, end, pending: Vec::new() };
+        let appended = with_deferred_inputs(async { restore.append(batches, to) }).await;
+        let has_begun = !restore.pending.is_empty();
+        restore.wait_for_appends().await?;
+        match appended {
+            Err(_) if has_begun => Err(partially_restored()),
+            appended => appended.map(|()| v1::TopicServiceRestoreResponse {}),
+        }
+    }
+}
+
+impl PartitionRestore<'_> {
+    fn append(&mut self, batches: ValidatedBatches, to: u64) -> Result<(), BrokerError> {
+        for (batch, header) in batches {
+            self.skip_to(header.base_offset.max(0).cast_unsigned())?;
+            self.push(batch, &header)?;
+        }
+        self.skip_to(to)
+    }
+
+    /// Appends gap batches until the log ends at `to`.
+    fn skip_to(&mut self, to: u64) -> Result<(), BrokerError> {
+        while self.end < to {
+            let offsets = u32::try_from(to - self.end).unwrap_or(u32::MAX);
+            let gap = batch::gap(offsets.min(i32::MAX.unsigned_abs()));
+            let header = BatchHeader::read(&gap)?;
+            self.push(gap, &header)?;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, batch: Bytes, header: &BatchHeader) -> Result<(), BrokerError> {
+        self.pending.push(self.handle.append_at(batch, header, self.end)?);
+        self.end += u64::from(header.offset_span());
+        Ok(())
+    }
+
+    /// Waits for all pending appends. A partial success is reported as an unknown outcome.
+    async fn wait_for_appends(self) -> Result<(), BrokerError> {
+        for (number, ticket) in self.pending.into_iter().enumerate() {
+            match ticket.await {
+                Ok(_) => {}
+                Err(error) if number == 0 => return Err(error),
+                Err(_) => return Err(partially_restored()),
+            }
+        }
+        Ok(())
+    }
+}
+
+type ValidatedBatches = Vec<(Bytes, BatchHeader)>;
+
+/// Validates the batches, and returns them with the offset after the last one.
+fn validate_batches(
+    batches: Vec<Bytes>,
+    mut end: u64,
+    limits: &BatchLimits,
+) -> Result<(ValidatedBatches, u64), BrokerError> {
+    let mut validated = Vec::with_capacity(batches.len());
+    for batch in batches {
+        let (batch, header) = batch::prepare_restore(batch, limits)?;
+        let begin = u64::try_from(header.base_offset).ok().filter(|begin| *begin >= end);
+        let batch_end = begin.and_then(|begin| begin.checked_add(u64::from(header.offset_span())));
+        end = batch_end.filter(|end| i64::try_from(*end).is_ok()).ok_or(
+            BatchError::InvalidField {
+                field: "base offset",
+                value: header.base_offset,
+                problem: "it overlaps the preceding records or is out of range",
+            },
+        )?;
+        validated.push((batch, header));
+    }
+    Ok((validated, end))
+}
+
+fn partially_restored() -> BrokerError {
+    BrokerError::OutcomeUnknown { why: "only some of the batches were restored" }
+}
+
+fn offset(field: &str, value: i64) -> Result<u64, BrokerError> {
+    u64::try_from(value).map_err(|_| invalid(field, format!("{value} is not a valid offset")))
+}
+
+fn invalid(field: &str, why: String) -> BrokerError {
+    BrokerError::InvalidArgument { field: field.to_owned(), why }
+}

@@ -1,0 +1,58 @@
+//! Setting and listing quotas.
+
+use highwater_proto::internal::AlterQuota;
+use highwater_proto::internal::edit_access::Edit;
+
+use crate::access::rights::Operation;
+use crate::access::{Principal, Quotas, Resource, Right};
+use crate::error::{BrokerError, check_feature_level};
+use crate::service::access::users::{invalid, qualified};
+use crate::service::{Service, format_quota};
+
+/// The feature level from which the metadata can hold quotas by client ID.
+const CLIENT_QUOTAS_LEVEL: u32 = 6;
+
+impl Service {
+    /// Sets some limits of a quota. A dry run only authorizes and validates the change.
+    pub(crate) async fn alter_quota(
+        &self,
+        principal: &Principal,
+        change: AlterQuota,
+        is_dry_run: bool,
+    ) -> Result<(), BrokerError> {
+        let node =
+            self.authorize_admin(principal, Operation::ALTER_CONFIGS, Resource::Cluster).await?;
+        let view = node.shared_member_view()?;
+        if change.client_id.is_none() && change.user.is_empty() {
+            return invalid("user", "specify a user, or '*' for the default quota");
+        }
+        if change.client_id.is_some() {
+            check_feature_level("a quota by client ID", CLIENT_QUOTAS_LEVEL, view.feature_level)?;
+        }
+        let (user, client_id) = (change.user.clone(), change.client_id.clone().unwrap_or_default());
+        let edit = Edit::AlterQuota(change);
+        if is_dry_run {
+            return Ok(view.access.edited(&edit).map(drop)?);
+        }
+        node.edit_access(edit).await?;
+        let quota = self.access().quotas.get(&user, &client_id).cloned().unwrap_or_default();
+        self.audit_change(principal, audit_name(&user, &client_id), format_quota(&quota));
+        Ok(())
+    }
+
+    /// Every quota.
+    pub(crate) fn quotas(&self, principal: &Principal) -> Result<Quotas, BrokerError> {
+        let operation = Operation::DESCRIBE_CONFIGS;
+        self.authorize_operation(principal, operation, Resource::Cluster, Right::Admin)?;
+        Ok(self.node.shared_member_view()?.access.quotas.clone())
+    }
+}
+
+/// Names the subject of a quota in audit records.
+fn audit_name(user: &str, client_id: &str) -> String {
+    match (user, client_id) {
+        (_, "") => qualified(user),
+        ("", _) => format!("ClientId:{client_id}"),
+        _ => format!("{} ClientId:{client_id}", qualified(user)),
+    }
+}

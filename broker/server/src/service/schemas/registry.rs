@@ -1,0 +1,236 @@
+//! The schema registry's requests: authorization and audit records. Any node accepts them.
+
+use highwater_proto::v1;
+use highwater_proto::v1::schema_service_list_versions_request::Filter;
+
+use crate::access::Principal;
+use crate::access::rights::ANY;
+use crate::error::BrokerError;
+use crate::service::authorizer::subjects::SubjectAction;
+use crate::service::{CallError, Service};
+
+impl Service {
+    pub(crate) async fn register_schema(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceRegisterRequest,
+    ) -> Result<v1::SchemaServiceRegisterResponse, CallError> {
+        // An import takes an ID and a GUID from the range that all subjects share.
+        let is_import = request.id.is_some() || !request.guid.is_empty();
+        let action = if is_import { SubjectAction::Manage } else { SubjectAction::Register };
+        self.admit_schema(principal, action, &request.subject, request.definition.as_ref())?;
+        let response = self.schemas.register(request).await?;
+        if let Some(added) = response.version.as_ref().filter(|_| response.is_new) {
+            let change = format!("registered schema {} as version {}", added.id, added.version);
+            self.audit_schema_change(principal, Some(&added.subject), change);
+        }
+        Ok(response)
+    }
+
+    pub(crate) async fn lookup_schema(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceLookupRequest,
+    ) -> Result<v1::SchemaServiceLookupResponse, CallError> {
+        let definition = request.definition.as_ref();
+        self.admit_schema(principal, SubjectAction::Read, &request.subject, definition)?;
+        Ok(v1::SchemaServiceLookupResponse { version: Some(self.schemas.lookup(request).await?) })
+    }
+
+    pub(crate) async fn check_schema(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceCheckRequest,
+    ) -> Result<v1::SchemaServiceCheckResponse, CallError> {
+        let definition = request.definition.as_ref();
+        self.admit_schema(principal, SubjectAction::Read, &request.subject, definition)?;
+        Ok(self.schemas.check(request).await?)
+    }
+
+    /// Needs the permission to read any one subject that has the schema.
+    pub(crate) async fn get_schema(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceGetSchemaRequest,
+    ) -> Result<v1::SchemaServiceGetSchemaResponse, CallError> {
+        self.admit_to_registry(principal)?;
+        let is_visible = |subject: &str| self.may_read_subject(principal, subject);
+        let version = self.schemas.get_schema(request, &is_visible).await?;
+        match self.authorize_subject(principal, SubjectAction::Read, &version.subject) {
+            Ok(()) => Ok(v1::SchemaServiceGetSchemaResponse { version: Some(version) }),
+            // The denial would reveal the subject's name.
+            Err(BrokerError::NotAllowed { .. }) => {
+                let why = format!(
+                    "reading schema {} needs a permission on one of its subjects",
+                    version.id
+                );
+                Err(BrokerError::NotAllowed { why }.into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(crate) async fn get_schema_version(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceGetVersionRequest,
+    ) -> Result<v1::SchemaServiceGetVersionResponse, CallError> {
+        self.admit_schema(principal, SubjectAction::Read, &request.subject, None)?;
+        let version = self.schemas.get_version(request).await?;
+        Ok(v1::SchemaServiceGetVersionResponse { version: Some(version) })
+    }
+
+    pub(crate) async fn list_subjects(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceListSubjectsRequest,
+    ) -> Result<v1::SchemaServiceListSubjectsResponse, CallError> {
+        self.admit_to_registry(principal)?;
+        let is_visible = |subject: &str| self.may_read_subject(principal, subject);
+        Ok(self.schemas.list_subjects(&request, &is_visible).await?)
+    }
+
+    pub(crate) async fn list_schema_versions(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceListVersionsRequest,
+    ) -> Result<v1::SchemaServiceListVersionsResponse, CallError> {
+        match &request.filter {
+            Some(
+                Filter::Subject(subject) | Filter::ReferringTo(v1::SchemaReference { subject, .. }),
+            ) => self.admit_schema(principal, SubjectAction::Read, subject, None)?,
+            _ => self.admit_to_registry(principal)?,
+        }
+        let is_visible = |subject: &str| self.may_read_subject(principal, subject);
+        Ok(self.schemas.list_versions(&request, &is_visible).await?)
+    }
+
+    pub(crate) async fn delete_schema(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceDeleteRequest,
+    ) -> Result<v1::SchemaServiceDeleteResponse, CallError> {
+        self.admit_schema(principal, SubjectAction::Manage, &request.subject, None)?;
+        let versions = self.schemas.delete(request.clone()).await?;
+        let how = if request.permanent { "permanently deleted" } else { "soft-deleted" };
+        let change = match (request.version, versions.first()) {
+            (Some(_), Some(version)) => format!("{how} version {version}"),
+            _ => format!("{how} the subject"),
+        };
+        self.audit_schema_change(principal, Some(&request.subject), change);
+        Ok(v1::SchemaServiceDeleteResponse { versions })
+    }
+
+    /// Every authenticated caller may read the settings of the whole registry.
+    pub(crate) async fn get_schema_settings(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceGetSettingsRequest,
+    ) -> Result<v1::SchemaServiceGetSettingsResponse, CallError> {
+        match &*request.subject {
+            "" => self.admit_to_registry(principal)?,
+            subject => self.admit_schema(principal, SubjectAction::Read, subject, None)?,
+        }
+        Ok(self.schemas.settings(&request.subject).await?)
+    }
+
+    pub(crate) async fn update_schema_settings(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaServiceUpdateSettingsRequest,
+    ) -> Result<v1::SchemaServiceUpdateSettingsResponse, CallError> {
+        let subject = Some(&*request.subject).filter(|it| !it.is_empty());
+        match subject {
+            None => self.authorize_registry_settings(principal)?,
+            Some(subject) => self.authorize_subject(principal, SubjectAction::Manage, subject)?,
+        }
+        self.schemas.check_usable()?;
+        let response = self.schemas.update_settings(request.clone()).await?;
+        self.audit_schema_change(principal, subject, describe_update(&request));
+        Ok(response)
+    }
+
+    /// Needs the permission to read every subject, because a deleted schema belongs to none.
+    pub(crate) async fn list_schema_ids(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaIdServiceListRequest,
+    ) -> Result<v1::SchemaIdServiceListResponse, CallError> {
+        self.admit_schema(principal, SubjectAction::Read, ANY, None)?;
+        Ok(self.schemas.used_ids(request.after).await?)
+    }
+
+    pub(crate) async fn reserve_schema_ids(
+        &self,
+        principal: &Principal,
+        request: v1::SchemaIdServiceReserveRequest,
+    ) -> Result<v1::SchemaIdServiceReserveResponse, CallError> {
+        self.authorize_registry_settings(principal)?;
+        self.schemas.check_usable()?;
+        let ids = request.ids.ok_or_else(|| BrokerError::InvalidArgument {
+            field: "ids".to_owned(),
+            why: "is missing".to_owned(),
+        })?;
+        let (highest, removed) = (ids.highest_id, ids.removed.len());
+        self.schemas.reserve_ids(ids).await?;
+        let change =
+            format!("reserved the IDs up to {highest}, and those of {removed} deleted schemas");
+        self.audit_schema_change(principal, None, change);
+        Ok(v1::SchemaIdServiceReserveResponse {})
+    }
+
+    /// Admits a request that names no subject. Its results must be filtered.
+    fn admit_to_registry(&self, principal: &Principal) -> Result<(), BrokerError> {
+        self.check_authenticated(principal)?;
+        self.schemas.check_usable()
+    }
+
+    /// Admits a request for `subject`. The caller must also be allowed to read the subjects that
+    /// `definition` refers to, because errors and decoded events reveal their contents.
+    fn admit_schema(
+        &self,
+        principal: &Principal,
+        action: SubjectAction,
+        subject: &str,
+        definition: Option<&v1::SchemaDefinition>,
+    ) -> Result<(), BrokerError> {
+        self.authorize_subject(principal, action, subject)?;
+        for reference in definition.iter().flat_map(|it| &it.references) {
+            self.authorize_subject(principal, SubjectAction::Read, &reference.subject)?;
+        }
+        self.schemas.check_usable()
+    }
+}
+
+/// Describes a change of settings for an audit record.
+fn describe_update(request: &v1::SchemaServiceUpdateSettingsRequest) -> String {
+    let level = match request.compatibility() {
+        v1::CompatibilityLevel::Unspecified => "default",
+        level => level.name(),
+    };
+    let mode = match request.mode() {
+        v1::SchemaMode::Unspecified => "default",
+        mode => mode.name(),
+    };
+    let changes = [
+        request.compatibility.map(|_| format!("compatibility={level}")),
+        request.mode.map(|_| format!("mode={mode}")),
+        request.normalize.map(|normalize| format!("normalize={normalize}")),
+    ];
+    format!("set {}", changes.into_iter().flatten().collect::<Vec<_>>().join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removed_setting_is_audited_as_the_default() {
+        let request = v1::SchemaServiceUpdateSettingsRequest {
+            compatibility: Some(v1::CompatibilityLevel::Unspecified.into()),
+            mode: Some(v1::SchemaMode::Readonly.into()),
+            ..Default::default()
+        };
+        assert_eq!(describe_update(&request), "set compatibility=default, mode=READONLY");
+    }
+}

@@ -1,0 +1,163 @@
+//! Enforces `schema.validation=id`: each published value must identify a schema of the subject
+//! `TOPIC-value`. The value itself is not decoded.
+//!
+//! Only clients' requests are checked. What the broker has acknowledged earlier (a queue's dead
+//! letters, redrives, due schedules, restores) enters a topic by other paths. A consumer group's
+//! dead letters are checked: a client publishes them, and any client could set their headers.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_proto::batch::{BatchError, BatchHeader, Compression, SchemaMismatch};
+use highwater_proto::schema::{SchemaKey, VALUE_SCHEMA_HEADER};
+use highwater_proto::v1;
+
+use crate::error::BrokerError;
+use crate::replica::PartitionHandle;
+use crate::schemas::Schemas;
+use crate::service::{PublishError, Service};
+
+/// The schemas that one pass over a batch remembers. A topic often mixes a few event types.
+const REMEMBERED_MAX: usize = 8;
+
+impl Service {
+    /// Returns the first record of a validated batch that `topic` must reject.
+    pub(in crate::service) async fn find_mismatch_in_batch(
+        &self,
+        topic: &str,
+        handle: &PartitionHandle,
+        batch: &Bytes,
+        header: &BatchHeader,
+    ) -> Result<Option<SchemaMismatch>, BrokerError> {
+        let subject = &value_subject(topic);
+        let is_compressed = header.compression()? != Compression::None;
+        let find = || async move {
+            if !is_compressed {
+                return first_in_batch(&self.schemas, subject, batch, 0);
+            }
+            let (schemas, subject, copy) =
+                (Arc::clone(&self.schemas), subject.clone(), batch.clone());
+            let within = move |bytes_max| first_in_batch(&schemas, &subject, &copy, bytes_max);
+            handle.decompressor().check_published(&self.tasks, topic, batch.len(), within).await
+        };
+        self.confirm_mismatch(subject, find).await
+    }
+
+    /// Returns the first of a request's records that `topic` must reject.
+    pub(in crate::service) async fn find_mismatch_in_records(
+        &self,
+        topic: &str,
+        records: &[&v1::Record],
+    ) -> Result<Option<SchemaMismatch>, BrokerError> {
+        let subject = &value_subject(topic);
+        let find = || {
+            let mut accepts = accepts_from(&self.schemas, subject);
+            ready(Ok((0..).zip(records).find_map(|(index, record)| {
+                let header = record.headers.iter().rfind(|it| it.key == VALUE_SCHEMA_HEADER);
+                let header = header.and_then(|it| it.value.as_deref());
+                SchemaMismatch::of_record(index, header, record.value.as_deref(), &mut accepts)
+            })))
+        };
+        self.confirm_mismatch(subject, find).await
+    }
+
+    /// Runs `find` on this node's copy of the registry. Another node may just have registered a
+    /// schema, so an unknown one is confirmed with the registry's leader, at most once.
+    async fn confirm_mismatch<F>(
+        &self,
+        subject: &str,
+        find: impl Fn() -> F,
+    ) -> Result<Option<SchemaMismatch>, BrokerError>
+    where
+        F: Future<Output = Result<Option<SchemaMismatch>, BrokerError>>,
+    {
+        let mismatch = find().await?;
+        let Some(unknown) = mismatch.and_then(|it| it.schema) else { return Ok(mismatch) };
+        self.schemas.catch_up().await?;
+        if self.schemas.is_in_subject(unknown, subject) { find().await } else { Ok(mismatch) }
+    }
+
+    /// Counts a rejection, and returns its error.
+    pub(in crate::service) fn reject_mismatch(
+        &self,
+        topic: &str,
+        mismatch: SchemaMismatch,
+    ) -> BrokerError {
+        self.metrics.schema_rejected();
+        let subject = value_subject(topic);
+        let why = match mismatch.schema {
+            Some(schema) => format!(
+                "has schema ID {schema}, which is not registered under subject '{subject}': \
+                 register the schema there, or set schema.validation=none on topic '{topic}'"
+            ),
+            None => format!(
+                "has no schema ID: serialize its value with a schema of subject '{subject}', or \
+                 set schema.validation=none on topic '{topic}'"
+            ),
+        };
+        BatchError::SchemaNotAllowed { index: mismatch.index, why }.into()
+    }
+
+    /// Like [`Self::reject_mismatch`], for a request with records.
+    pub(in crate::service) fn reject_record(
+        &self,
+        topic: &str,
+        mismatch: SchemaMismatch,
+    ) -> PublishError {
+        let error = self.reject_mismatch(topic, mismatch);
+        self.metrics.produce_failed(error.reason());
+        PublishError { index: Some(mismatch.index as usize), error: error.into() }
+    }
+}
+
+/// Returns the subject of a topic's values, as serializers name it by default.
+fn value_subject(topic: &str) -> String {
+    [topic, "-value"].concat()
+}
+
+fn first_in_batch(
+    schemas: &Schemas,
+    subject: &str,
+    batch: &[u8],
+    decompressed_bytes_max: usize,
+) -> Result<Option<SchemaMismatch>, BrokerError> {
+    Ok(SchemaMismatch::first_in(batch, decompressed_bytes_max, accepts_from(schemas, subject))?)
+}
+
+fn accepts_from(schemas: &Schemas, subject: &str) -> impl FnMut(SchemaKey) -> bool {
+    remembering(move |schema| schemas.is_in_subject(schema, subject))
+}
+
+/// Remembers the last schemas that were accepted, so that most records take no lock.
+fn remembering(mut accepts: impl FnMut(SchemaKey) -> bool) -> impl FnMut(SchemaKey) -> bool {
+    let mut accepted = [None; REMEMBERED_MAX];
+    move |schema| {
+        if accepted.contains(&Some(schema)) {
+            return true;
+        }
+        let is_accepted = accepts(schema);
+        if is_accepted {
+            accepted.rotate_right(1);
+            accepted[0] = Some(schema);
+        }
+        is_accepted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepted_schemas_are_looked_up_once_and_others_every_time() {
+        let mut lookups = Vec::new();
+        let accepts = remembering(|schema| {
+            lookups.push(schema);
+            schema != SchemaKey::Id(0)
+        });
+        let accepted = [1, 2, 1, 0, 2, 0].map(SchemaKey::Id).map(accepts);
+        assert_eq!(accepted, [true, true, true, false, true, false]);
+        assert_eq!(lookups, [1, 2, 0, 0].map(SchemaKey::Id));
+    }
+}

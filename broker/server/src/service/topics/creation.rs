@@ -1,0 +1,190 @@
+//! Creates topics, on request or on first use.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_proto::v1;
+
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource};
+use crate::cluster::{Node, check_topic_name};
+use crate::error::BrokerError;
+use crate::service::authorizer::topics::Grant;
+use crate::service::cluster::visible::count;
+use crate::service::partitions::describe::DescribeFor;
+use crate::service::{
+    NodeId, Service, TopicView, is_internal, reject_internal_topic, topic_config,
+};
+
+/// The settings of a topic to create. Zero selects the cluster's default.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NewTopic {
+    pub(crate) partitions: u32,
+    pub(crate) replication_factor: u32,
+    /// The first nodes of each partition. If it is empty, the cluster chooses all of them.
+    pub(crate) assignment: Vec<Vec<NodeId>>,
+    pub(crate) config: BTreeMap<String, String>,
+}
+
+/// Permission to create one topic. A protocol obtains it before it validates its own fields,
+/// because a denial takes precedence over other errors.
+pub(crate) struct TopicCreation<'a> {
+    service: &'a Service,
+    principal: &'a Principal,
+    name: &'a str,
+    grant: Grant,
+}
+
+impl TopicCreation<'_> {
+    /// Whether the principal may read the new topic's configuration in Kafka's terms (KIP-525).
+    pub(crate) fn may_describe_configs(&self) -> bool {
+        let topic = Resource::Topic(self.name);
+        self.service.is_allowed(self.principal, Operation::DESCRIBE_CONFIGS, topic)
+    }
+
+    /// Validates the topic without creating it, and returns its summary. The ID is empty.
+    pub(crate) fn plan(&self, topic: NewTopic) -> Result<v1::TopicSummary, BrokerError> {
+        let (NewTopic { partitions, config, .. }, replication_factor) = self.validated(topic)?;
+        let (name, id) = (self.name.to_owned(), String::new());
+        Ok(v1::TopicSummary { name, id, partitions, replication_factor, config })
+    }
+
+    pub(crate) async fn create(&self, topic: NewTopic) -> Result<Arc<TopicView>, BrokerError> {
+        let created = async {
+            let (NewTopic { partitions, replication_factor, assignment, config }, _) =
+                self.validated(topic)?;
+            self.grant
+                .node
+                .create_assigned_topic(
+                    self.name,
+                    partitions,
+                    replication_factor,
+                    assignment,
+                    config,
+                )
+                .await
+        };
+        let created = created.await;
+        match &created {
+            Ok(_) => self.audit_created(),
+            // Without a metadata majority, the rejection cannot be recorded either.
+            Err(
+                BrokerError::TopicExists { .. }
+                | BrokerError::NotReady { .. }
+                | BrokerError::OutcomeUnknown { .. },
+            ) => {}
+            Err(error) => self.reject(&error.to_string()).await,
+        }
+        created
+    }
+
+    /// Records that the request was rejected, so that no node creates the topic on first use.
+    /// Frameworks log the error and then publish, and the defaults could delete their records.
+    pub(crate) async fn reject(&self, why: &str) {
+        let topic = self.name;
+        if is_internal(topic) || check_topic_name(topic).is_err() {
+            return;
+        }
+        match self.grant.node.reject_topic(topic).await {
+            Ok(()) => tracing::warn!(
+                topic,
+                why,
+                "a request to create a topic was rejected; it will not be created automatically"
+            ),
+            Err(error) => {
+                tracing::warn!(topic, why, %error, "a request to create a topic was rejected, but it may still be created automatically")
+            }
+        }
+    }
+
+    fn audit_created(&self) {
+        if self.grant.is_cluster_wide {
+            let topic = Resource::Topic(self.name).to_string();
+            self.service.audit_change(self.principal, topic, "created".to_owned());
+        }
+    }
+
+    /// Returns the topic with its settings in stored form and its partition count filled in, and
+    /// the number of replicas that it gets.
+    fn validated(&self, mut topic: NewTopic) -> Result<(NewTopic, u32), BrokerError> {
+        let node = &self.grant.node;
+        reject_internal_topic(self.name)?;
+        if topic.partitions == 0 {
+            topic.partitions = self.service.config.topics.default_partitions;
+        }
+        // As in Kafka, an existing topic is reported before invalid settings. Applications that
+        // create their topics at every start rely on that error.
+        let replicas =
+            node.check_new_topic(self.name, topic.partitions, topic.replication_factor)?;
+        topic_config::check_and_normalize(&mut topic.config)?;
+        topic_config::check_combination(&topic.config)?;
+        topic_config::check_replicas(&topic.config, count(replicas))?;
+        topic_config::adapt_to_level(None, &mut topic.config, &[], node.feature_level())?;
+        Ok((topic, count(replicas)))
+    }
+}
+
+impl Service {
+    /// Requires CREATE on the topic or on the cluster.
+    pub(crate) async fn begin_topic_creation<'a>(
+        &'a self,
+        principal: &'a Principal,
+        name: &'a str,
+    ) -> Result<TopicCreation<'a>, BrokerError> {
+        let grant =
+            self.authorize_on_topic_or_cluster(principal, &[Operation::CREATE], name).await?;
+        Ok(TopicCreation { service: self, principal, name, grant })
+    }
+
+    pub(crate) async fn create_topic(
+        &self,
+        principal: &Principal,
+        request: v1::TopicServiceCreateRequest,
+    ) -> Result<v1::Topic, BrokerError> {
+        let (name, topic) = split(request);
+        let created = self.begin_topic_creation(principal, &name).await?.create(topic).await?;
+        Ok(self.describe_permitted(principal, &created, DescribeFor::Health).await)
+    }
+
+    /// Returns a topic that `principal` may see. A missing one is created with the defaults, which
+    /// takes the same permission as creating it explicitly.
+    pub(crate) async fn topic_or_create(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        match self.topic_for(principal, name) {
+            Err(BrokerError::UnknownTopic { .. }) => {}
+            found => return found,
+        }
+        let creation = self.begin_topic_creation(principal, name).await?;
+        let topic = self.create_with_defaults(&creation.grant.node, name).await?;
+        creation.audit_created();
+        Ok(topic)
+    }
+
+    /// Creates a topic on first use, or returns the one that a concurrent request has created. A
+    /// topic whose explicit creation was rejected stays unknown.
+    pub(in crate::service) async fn create_with_defaults(
+        &self,
+        node: &Node,
+        name: &str,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        reject_internal_topic(name)?;
+        check_topic_name(name)?;
+        let partitions = self.config.topics.default_partitions;
+        match node.auto_create_topic(name, partitions).await {
+            Err(BrokerError::TopicExists { .. }) => {
+                let topic = node.shared_view().topics.get(name).cloned();
+                topic.ok_or_else(|| node.unknown_topic(name))
+            }
+            created => created,
+        }
+    }
+}
+
+/// The name and the settings in a native request.
+pub(super) fn split(request: v1::TopicServiceCreateRequest) -> (String, NewTopic) {
+    let v1::TopicServiceCreateRequest { name, partitions, replication_factor, config } = request;
+    (name, NewTopic { partitions, replication_factor, assignment: Vec::new(), config })
+}

@@ -1,0 +1,213 @@
+//! Lists topics, and changes their configuration and partition count.
+
+use std::sync::Arc;
+
+use highwater_proto::deletion::Deletion;
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::v1::topic_service_plan_request::Change;
+use highwater_proto::{internal, v1};
+
+use super::creation::split;
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource};
+use crate::cluster::{self, Node, TopicView, topic_config};
+use crate::error::{Argument, BrokerError};
+use crate::service::cluster::visible::count;
+use crate::service::partitions::describe::DescribeFor;
+use crate::service::{NodeId, Service, is_internal, reject_internal_topic, replication_factor};
+
+/// Returns a topic's entry in a topic list.
+pub(crate) fn summary(topic: &TopicView) -> v1::TopicSummary {
+    v1::TopicSummary {
+        name: topic.name.clone(),
+        id: topic.id.clone(),
+        partitions: count(topic.partitions.len()),
+        replication_factor: replication_factor(topic),
+        config: topic.config.clone(),
+    }
+}
+
+/// An authorized update of a topic that has not been applied yet.
+pub(crate) struct TopicUpdate<'a> {
+    service: &'a Service,
+    principal: &'a Principal,
+    node: Node,
+    request: v1::TopicServiceUpdateRequest,
+}
+
+/// The effect that an update would have.
+pub(crate) struct UpdatePlan {
+    /// The topic now; `None` if the principal may not see its configuration.
+    pub(crate) current: Option<v1::TopicSummary>,
+    /// The topic after the update. If `current` is `None`, its configuration holds only the keys
+    /// that the update sets.
+    pub(crate) planned: v1::TopicSummary,
+    pub(crate) deletion: Deletion,
+}
+
+impl TopicUpdate<'_> {
+    /// The topic's current number of partitions, and its replication factor.
+    pub(crate) fn size(&self) -> Result<(usize, u32), BrokerError> {
+        let topic = self.service.known_topic(&self.request.name)?;
+        Ok((topic.partitions.len(), replication_factor(&topic)))
+    }
+
+    /// Validates the update without applying it.
+    pub(crate) async fn plan(&self) -> Result<UpdatePlan, BrokerError> {
+        let Self { service, principal, .. } = *self;
+        let mut request = self.request.clone();
+        let topic = service.check_update(&mut request)?;
+        let mut planned = summary(&topic);
+        planned.partitions = planned.partitions.max(request.partitions);
+        planned.config = topic_config::changed(&topic.config, &request.set, &request.unset);
+        let deletion = service.preview_deletion(principal, &topic, &planned.config).await;
+        let current = service.may_see_config(principal, &topic.name).then(|| summary(&topic));
+        if current.is_none() {
+            planned.config = request.set;
+        }
+        Ok(UpdatePlan { current, planned, deletion })
+    }
+
+    pub(crate) async fn apply(self) -> Result<(), BrokerError> {
+        self.apply_assigned(Vec::new()).await
+    }
+
+    /// Applies the update, with the first nodes of each new partition.
+    pub(crate) async fn apply_assigned(
+        self,
+        assignment: Vec<Vec<NodeId>>,
+    ) -> Result<(), BrokerError> {
+        self.service.apply_update(self.principal, &self.node, self.request, assignment).await
+    }
+}
+
+impl Service {
+    /// The topics that `principal` may see, by name.
+    pub(crate) fn list_topics(
+        &self,
+        principal: &Principal,
+        include_internal: bool,
+    ) -> Result<Vec<v1::TopicSummary>, BrokerError> {
+        let cluster = self.current_cluster(principal)?;
+        let topics = cluster.topics().filter(|it| include_internal || !is_internal(&it.name));
+        let summaries = topics.map(|topic| {
+            let mut summary = summary(topic);
+            if !self.may_see_config(principal, &topic.name) {
+                summary.config.clear();
+            }
+            summary
+        });
+        Ok(summaries.collect())
+    }
+
+    /// Requires ALTER on the topic to add partitions, and ALTER_CONFIGS for anything else.
+    pub(crate) async fn begin_topic_update<'a>(
+        &'a self,
+        principal: &'a Principal,
+        request: v1::TopicServiceUpdateRequest,
+    ) -> Result<TopicUpdate<'a>, BrokerError> {
+        let changes_config = !request.set.is_empty() || !request.unset.is_empty();
+        let operations: &[Operation] = match (request.partitions > 0, changes_config) {
+            (true, true) => &[Operation::ALTER_CONFIGS, Operation::ALTER],
+            (true, false) => &[Operation::ALTER],
+            (false, _) => &[Operation::ALTER_CONFIGS],
+        };
+        let node = self.authorize_on_topic(principal, operations, &request.name).await?;
+        Ok(TopicUpdate { service: self, principal, node, request })
+    }
+
+    pub(crate) async fn update_topic(
+        &self,
+        principal: &Principal,
+        request: v1::TopicServiceUpdateRequest,
+    ) -> Result<v1::Topic, BrokerError> {
+        let name = request.name.clone();
+        self.begin_topic_update(principal, request).await?.apply().await?;
+        let topic = self.node.topic(&name, "")?;
+        let mut described = self.describe_permitted(principal, &topic, DescribeFor::Health).await;
+        // ALTER_CONFIGS does not imply DESCRIBE.
+        if !self.may_see(principal, Resource::Topic(&name)) {
+            described.partitions.clear();
+        }
+        Ok(described)
+    }
+
+    /// Validates a change, and returns the resulting topic and the records that it would delete.
+    /// Requires the same permission as the change.
+    pub(crate) async fn plan_topic(
+        &self,
+        principal: &Principal,
+        change: Change,
+    ) -> Result<(v1::TopicSummary, Deletion), BrokerError> {
+        match change {
+            Change::Create(request) => {
+                let (name, topic) = split(request);
+                let planned = self.begin_topic_creation(principal, &name).await?.plan(topic)?;
+                Ok((planned, Deletion::default()))
+            }
+            Change::Update(request) => {
+                let plan = self.begin_topic_update(principal, request).await?.plan().await?;
+                Ok((plan.planned, plan.deletion))
+            }
+        }
+    }
+
+    /// Validates an update and normalizes its values. Returns the topic as it is now.
+    pub(in crate::service) fn check_update(
+        &self,
+        request: &mut v1::TopicServiceUpdateRequest,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        let v1::TopicServiceUpdateRequest { name, set, unset, partitions } = request;
+        reject_internal_topic(name)?;
+        let topic = self.node.topic(name, "")?;
+        topic_config::check_and_normalize(set)?;
+        topic_config::check_names(unset)?;
+        if let Some(both) = unset.iter().find(|key| set.contains_key(*key)) {
+            return Err(BrokerError::InvalidArgument {
+                field: Argument::TopicConfig.with_value(both),
+                why: "cannot be set and unset in the same request".to_owned(),
+            });
+        }
+        topic_config::check_change(&topic.config, set, unset)?;
+        topic_config::check_replicas(set, replication_factor(&topic))?;
+        topic_config::adapt_to_level(Some(&topic.config), set, unset, self.node.feature_level())?;
+        if *partitions > 0 {
+            cluster::check_partitions(&topic, *partitions)?;
+        }
+        Ok(topic)
+    }
+
+    /// Applies an update through the handle that its authorization returned.
+    pub(in crate::service) async fn apply_update(
+        &self,
+        principal: &Principal,
+        node: &Node,
+        mut request: v1::TopicServiceUpdateRequest,
+        assignment: Vec<Vec<NodeId>>,
+    ) -> Result<(), BrokerError> {
+        // Validate both parts before either is applied.
+        let before = self.check_update(&mut request)?;
+        let change = describe_change(&before, &request);
+        let v1::TopicServiceUpdateRequest { name, set, unset, partitions } = request;
+        let update =
+            internal::UpdateTopic { name: name.clone(), set, unset, id: before.id.clone() };
+        node.propose_metadata(cluster::command(Command::UpdateTopic(update))).await?;
+        if partitions > 0 {
+            node.add_assigned_partitions(&name, partitions, assignment).await?;
+        }
+        self.audit_change(principal, Resource::Topic(&name).to_string(), change);
+        self.retain_letters_of_topic(principal, &before).await;
+        Ok(())
+    }
+}
+
+/// The old and the new value of everything that an update changes, for the audit log.
+fn describe_change(before: &TopicView, request: &v1::TopicServiceUpdateRequest) -> String {
+    let was = |key: &String| before.config.get(key).map_or("default", String::as_str);
+    let set = request.set.iter().map(|(key, value)| format!("{key} {} -> {value}", was(key)));
+    let unset = request.unset.iter().filter(|key| before.config.contains_key(*key));
+    let unset = unset.map(|key| format!("{key} {} -> default", was(key)));
+    let (count, requested) = (before.partitions.len(), request.partitions);
+    let grown = (requested > 0).then(|| format!("partitions {count} -> {requested}"));
+    set.chain(unset).chain(grown).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,135 @@
+//! Adds consumer offsets to a transaction, for native and Kafka clients.
+
+use std::collections::BTreeSet;
+
+use highwater_proto::{internal, v1};
+
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::groups::{
+    MemberName, MemberOffset, NewOffset, OwnedPartition, TransactionId, VerifiedTransaction,
+};
+use crate::replica::ProducerEpoch;
+use crate::service::error::CallError;
+use crate::service::offsets::kafka::{CommitError, CommitOutcome};
+use crate::service::{FaultPoint, Service};
+use crate::transactions::Enlist;
+
+/// The offsets that a Kafka producer adds to its transaction.
+#[derive(Debug)]
+pub(crate) struct KafkaTransactionOffsets {
+    pub(crate) name: String,
+    pub(crate) producer_id: i64,
+    pub(crate) producer_epoch: i16,
+    /// Whether the group joins the transaction with this request (TV2), and not through
+    /// `AddOffsetsToTxn`.
+    pub(crate) adds_group: bool,
+    pub(crate) group: String,
+    /// The consumer that read the records, and its generation or member epoch.
+    pub(crate) member: MemberName,
+    pub(crate) generation: i32,
+    pub(crate) offsets: Vec<NewOffset>,
+}
+
+impl Service {
+    /// Adds a group's offsets to a native producer's transaction, all or none, wherever the group's
+    /// coordinator is. Requires `consume` on the group and on every topic. The caller has
+    /// authorized the transaction.
+    pub(crate) async fn commit_offsets_in_transaction(
+        &self,
+        principal: &Principal,
+        name: &str,
+        producer: ProducerEpoch,
+        offsets: v1::TransactionOffsets,
+    ) -> Result<(), CallError> {
+        self.authorize(principal, Right::Consume, Resource::Group(&offsets.group))?;
+        let partitions = offsets.offsets.iter().filter_map(|it| it.partition.as_ref());
+        for topic in partitions.map(|it| it.topic.as_str()).collect::<BTreeSet<_>>() {
+            self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+            self.check_fault(FaultPoint::Commit, topic)?;
+        }
+        if offsets.offsets.is_empty() {
+            return Ok(());
+        }
+        let request = internal::ForwardTransactionOffsetsRequest {
+            name: name.to_owned(),
+            producer: Some(producer.into()),
+            offsets: Some(offsets),
+        };
+        let forwarded = request.clone();
+        let stored =
+            self.at_coordinator(
+                async { Ok(self.commit_transaction_offsets_here(request).await?) },
+                |address| async move {
+                    self.calls.forward_transaction_offsets(&address, forwarded).await
+                },
+            );
+        stored.await.map(drop)
+    }
+
+    /// Like [`Self::commit_offsets_in_transaction`], for a group that this node coordinates.
+    pub(crate) async fn commit_transaction_offsets_here(
+        &self,
+        request: internal::ForwardTransactionOffsetsRequest,
+    ) -> Result<internal::ForwardTransactionOffsetsResponse, BrokerError> {
+        let producer = request.producer.unwrap_or_default().try_into()?;
+        let v1::TransactionOffsets { group, member_id, offsets } =
+            request.offsets.unwrap_or_default();
+        let offsets = offsets.into_iter().map(member_offset).collect::<Result<_, _>>()?;
+        let verified = self.enlist_group(&request.name, producer, &group, Enlist::Add).await?;
+        self.groups.commit_in_native_transaction(&group, verified, member_id, offsets).await?;
+        Ok(internal::ForwardTransactionOffsetsResponse {})
+    }
+
+    /// Adds offsets of a group that this node coordinates to a Kafka producer's transaction.
+    /// Requires WRITE on the transaction and `consume` on the group, and rejects the partitions of
+    /// topics without `consume`.
+    pub(crate) async fn commit_partitions_in_transaction(
+        &self,
+        principal: &Principal,
+        mut request: KafkaTransactionOffsets,
+    ) -> CommitOutcome {
+        let offsets = std::mem::take(&mut request.offsets);
+        let KafkaTransactionOffsets { name, group, member, generation, .. } = &request;
+        if let Err(error) = self.authorize_transaction(principal, name) {
+            return CommitOutcome::failed(CommitError::Transaction(error));
+        }
+        let producer = ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch };
+        let enlist = if request.adds_group { Enlist::Add } else { Enlist::VerifyOnly };
+        let store = |offsets: Vec<NewOffset>| async move {
+            for topic in offsets.iter().map(|it| it.topic.as_str()).collect::<BTreeSet<_>>() {
+                self.check_fault(FaultPoint::Commit, topic)?;
+            }
+            let verified = self.enlist_group(name, producer, group, enlist).await?;
+            let (groups, member) = (&self.groups, member.clone());
+            groups.commit_in_kafka_transaction(group, verified, member, *generation, offsets).await
+        };
+        self.commit_permitted(principal, group, offsets, store).await
+    }
+
+    /// Has the transaction coordinator confirm that the group's partition of the offsets topic
+    /// takes part in the transaction.
+    async fn enlist_group(
+        &self,
+        name: &str,
+        producer: ProducerEpoch,
+        group: &str,
+        enlist: Enlist,
+    ) -> Result<VerifiedTransaction, BrokerError> {
+        let replica = self.groups.offsets_replica(group).await?;
+        let verification = self.transactions.verify(name, producer, &replica, enlist).await?;
+        let transaction = TransactionId { name: name.into(), producer };
+        Ok(VerifiedTransaction { transaction, verification })
+    }
+}
+
+fn member_offset(offset: v1::OwnedOffset) -> Result<MemberOffset, BrokerError> {
+    let v1::OwnedOffset { partition, offset, metadata } = offset;
+    let v1::OwnedPartition { topic, partition, epoch } =
+        partition.ok_or_else(|| BrokerError::InvalidArgument {
+            field: "offsets".to_owned(),
+            why: "each offset must name its partition".to_owned(),
+        })?;
+    let owned = OwnedPartition { topic, partition, epoch };
+    Ok(MemberOffset { owned, offset, metadata, leader_epoch: None })
+}

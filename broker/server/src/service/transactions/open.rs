@@ -1,0 +1,167 @@
+//! Finds the transactions that have held readers back longest, for the console and health checks.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use highwater_proto::v1::{self, TransactionState};
+
+use crate::access::{Principal, Resource};
+use crate::error::BrokerError;
+use crate::service::Service;
+use crate::service::authorizer::checks::shell_quote;
+use crate::transactions::{UNFINISHED_STATES, Viewer};
+
+/// A health check reports a transaction that has been open for the default timeout or longer.
+const LONG_OPEN_MS: u64 = highwater_proto::transaction::TIMEOUT_MS_DEFAULT as u64;
+/// The most transactions that a health check reports.
+const REPORTED_MAX: usize = 10;
+/// How long a health check waits for the coordinators.
+const HEALTH_WAIT_MAX: Duration = Duration::from_secs(1);
+
+impl Service {
+    /// Returns the `count` oldest open transactions whose name begins with `prefix`, oldest first.
+    pub(crate) async fn oldest_transactions(
+        &self,
+        principal: &Principal,
+        prefix: &str,
+        count: usize,
+    ) -> Result<Vec<v1::TransactionDescription>, BrokerError> {
+        let mut search = OldestSearch::new(prefix, count);
+        while search.add(self.list_transactions(principal, search.request.clone(), None).await?) {}
+        Ok(search.found)
+    }
+
+    /// Returns the transactions that a health check reports, without ACL filtering. Some or all are
+    /// missing while a coordinator is unavailable, which the check reports as a problem anyway.
+    pub(in crate::service) async fn long_open_transactions(
+        &self,
+    ) -> Vec<v1::TransactionDescription> {
+        let mut search = OldestSearch::new("", REPORTED_MAX);
+        search.request.open_ms_min = Some(LONG_OPEN_MS);
+        let read_pages = async {
+            while let Ok(page) =
+                self.transactions.list(search.request.clone(), Viewer::default()).await
+                && search.add(page)
+            {}
+        };
+        let _ = tokio::time::timeout(HEALTH_WAIT_MAX, read_pages).await;
+        search.found
+    }
+
+    /// Describes a long transaction, with its name if `principal` may see it.
+    pub(in crate::service) fn long_open_notice(
+        &self,
+        principal: &Principal,
+        transaction: &v1::TransactionDescription,
+    ) -> String {
+        notice(transaction, self.may_see(principal, Resource::Transaction(&transaction.name)))
+    }
+}
+
+fn notice(transaction: &v1::TransactionDescription, is_visible: bool) -> String {
+    let v1::TransactionDescription { name, partition_count, timeout_ms, .. } = transaction;
+    let subject = match is_visible {
+        true => Resource::Transaction(name).to_string(),
+        false => "a hidden transaction".to_owned(),
+    };
+    let timeout_s = timeout_ms / 1_000;
+    let outlook = match (transaction.state(), is_visible) {
+        (TransactionState::Ongoing, true) => format!(
+            "it times out at {timeout_s} s, or abort it now: broker-cli transaction abort {}{}",
+            if name.starts_with('-') { "-- " } else { "" },
+            shell_quote(name)
+        ),
+        (TransactionState::Ongoing, false) => format!("it times out at {timeout_s} s"),
+        _ => "it has ended, but a partition has not stored the outcome yet".to_owned(),
+    };
+    let open_s = transaction.open_ms.unwrap_or_default() / 1_000;
+    format!(
+        "{subject} has held back the readers of {partition_count} partition(s) for {open_s} s; \
+         {outlook}"
+    )
+}
+
+/// Selects the oldest open transactions from pages that are ordered by name.
+struct OldestSearch {
+    /// The request for the next page.
+    request: v1::TransactionServiceListRequest,
+    count: usize,
+    found: Vec<v1::TransactionDescription>,
+}
+
+impl OldestSearch {
+    fn new(prefix: &str, count: usize) -> Self {
+        let (states, prefix) = (UNFINISHED_STATES.map(i32::from).into(), prefix.to_owned());
+        let request = v1::TransactionServiceListRequest { states, prefix, ..Default::default() };
+        Self { request, count, found: Vec::new() }
+    }
+
+    /// Takes in a page, and returns whether another follows.
+    fn add(&mut self, page: v1::TransactionServiceListResponse) -> bool {
+        let Some(last) = page.transactions.last() else { return false };
+        self.request.after.clone_from(&last.name);
+        self.found.extend(page.transactions);
+        self.found.sort_by_key(|transaction| Reverse(transaction.open_ms));
+        self.found.truncate(self.count);
+        // Later pages need only the transactions that would displace one.
+        if self.found.len() == self.count {
+            self.request.open_ms_min = self.found.last().and_then(|youngest| youngest.open_ms);
+        }
+        page.has_more
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn ongoing(name: String, open_ms: u64) -> v1::TransactionDescription {
+        v1::TransactionDescription {
+            name,
+            state: TransactionState::Ongoing.into(),
+            open_ms: Some(open_ms),
+            timeout_ms: 900_000,
+            partition_count: 2,
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn notice_quotes_a_visible_name_and_omits_a_hidden_one() {
+        let mut transaction = ongoing("-a $(b)".to_owned(), 61_500);
+        assert_eq!(
+            notice(&transaction, true),
+            "transaction '-a $(b)' has held back the readers of 2 partition(s) for 61 s; it times \
+             out at 900 s, or abort it now: broker-cli transaction abort -- '-a $(b)'"
+        );
+        assert!(!notice(&transaction, false).contains("$(b)"));
+        transaction.set_state(TransactionState::PrepareCommit);
+        assert!(!notice(&transaction, true).contains("abort"));
+    }
+
+    proptest! {
+        #[test]
+        fn paged_search_agrees_with_sorting_everything(
+            ages in prop::collection::vec(0..20_u64, 0..40),
+            count in 1..8_usize,
+            page_size in 1..8_usize,
+        ) {
+            let named = |(index, age): (usize, &u64)| ongoing(format!("{index:02}"), *age);
+            let mut all: Vec<_> = ages.iter().enumerate().map(named).collect();
+            let list = |request: &v1::TransactionServiceListRequest| {
+                let mut transactions = all.clone();
+                transactions.retain(|it| it.name > request.after && it.open_ms >= request.open_ms_min);
+                let has_more = transactions.len() > page_size;
+                transactions.truncate(page_size);
+                v1::TransactionServiceListResponse { transactions, has_more }
+            };
+            let mut search = OldestSearch::new("", count);
+            while search.add(list(&search.request)) {}
+            all.sort_by_key(|it| Reverse(it.open_ms));
+            all.truncate(count);
+            prop_assert_eq!(search.found, all);
+        }
+    }
+}

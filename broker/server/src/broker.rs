@@ -26,7 +26,7 @@ use crate::env::{Clock, SystemClock, Tasks, random_seed};
 use crate::metrics::Metrics;
 use crate::net::{Certificates, NodeTls, wait_until_set};
 use crate::rpc::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Preflight, Servers};
-use crate::service::{FaultHook, Provider, Service};
+use crate::service::{FaultHook, Provider, Service, ServiceDeps};
 use crate::time::ClusterClock;
 use crate::traces::Traces;
 use crate::web::{self, Site};
@@ -202,17 +202,17 @@ impl Broker {
         streams.set_events(Arc::new(node.clone()));
         let reload_interval = Duration::from_millis(config.tls.reload_ms);
         let admin_socket = bind_admin_socket(&config);
-        let service = Service::new(
-            node.clone(),
+        let deps = ServiceDeps {
+            node: node.clone(),
             calls,
             clock,
-            tasks.clone(),
-            Arc::clone(&metrics),
+            tasks: tasks.clone(),
+            metrics: Arc::clone(&metrics),
             config,
-            traces,
-        );
-        let service = service.with_peer_stages(streams.stages());
-        let service = Arc::new(service.with_fault_hook(options.screen).with_provider(provider));
+            peer_stages: streams.stages(),
+            fault_hook: options.screen,
+        };
+        let service = Arc::new(Service::start(deps, provider, traces));
         let _ = service_slot.set(Arc::clone(&service));
         let servers = Servers::new(Arc::clone(&service), tls.clone(), closing_receiver.clone());
         servers.set_serving(false);
@@ -261,12 +261,12 @@ impl Broker {
         closing: &watch::Receiver<bool>,
     ) {
         self.tasks.spawn(run_until_closed(closing.clone(), tls_reloader));
-        self.tasks.spawn(Arc::clone(service).run_audit_writer(closing.clone()));
-        self.tasks.spawn(Arc::clone(service).run_key_refresher(closing.clone()));
+        self.tasks.spawn(Arc::clone(service.audit()).run_audit_writer(closing.clone()));
+        self.tasks.spawn(Arc::clone(service.authentication()).run_key_refresher(closing.clone()));
         self.tasks.spawn(Arc::clone(service).run_trace_exporter(closing.clone()));
-        let warnings = Arc::clone(service).warn_about_listeners(ready.subscribe());
+        let warnings = Arc::clone(service.cluster()).warn_about_listeners(ready.subscribe());
         self.tasks.spawn(run_until_closed(closing.clone(), warnings));
-        let meter = Arc::clone(service).run_meter(ready.subscribe());
+        let meter = Arc::clone(service.monitoring()).run_meter(ready.subscribe());
         self.tasks.spawn(run_until_closed(closing.clone(), meter));
         let (node, servers) = (self.node.clone(), self.servers.clone());
         self.tasks.spawn(watch_ready(node, servers, ready, closing.clone()));
@@ -384,8 +384,8 @@ impl Broker {
 
     async fn close_unboxed(&self) {
         self.servers.set_serving(false);
-        self.service.flush_audit_before_stopping().await;
-        self.service.flush_locks_before_stopping().await;
+        self.service.audit().flush_before_stopping().await;
+        self.service.queues().flush_locks_before_stopping().await;
         self.node.stop().await;
         self.closing.send_replace(true);
         let serving = std::mem::take(&mut *self.serving.lock());

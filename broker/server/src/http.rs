@@ -79,7 +79,7 @@ async fn serve_connection(
 /// Responds with 200 while the node is ready, and 503 otherwise. `?verbose` adds one line per
 /// check.
 async fn readyz(State(probe): State<ProbeState>, RawQuery(query): RawQuery) -> impl IntoResponse {
-    let state = probe.service_slot.get().map(|service| service.ready_state());
+    let state = probe.service_slot.get().map(|service| service.cluster().ready_state());
     let (code, verdict) = match state.as_ref().is_some_and(|state| state.ready) {
         true => (StatusCode::OK, "ready"),
         false => (StatusCode::SERVICE_UNAVAILABLE, "not ready"),
@@ -106,7 +106,7 @@ fn is_verbose_parameter(parameter: &str) -> bool {
 
 async fn serve_metrics(State(probe): State<ProbeState>, headers: HeaderMap) -> impl IntoResponse {
     let figures = match probe.service_slot.get() {
-        Some(service) => service.scrape_metrics().await,
+        Some(service) => service.monitoring().scrape_metrics().await,
         None => ScrapeFigures::default(),
     };
     let text = probe.metrics.render(&figures);

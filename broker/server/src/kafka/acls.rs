@@ -150,7 +150,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let found = read_filter(version, body)?.and_then(|filter| {
-            self.service.matching_rules(&self.caller, &filter).map_err(cluster_failure)
+            self.service.access().matching_rules(&self.caller, &filter).map_err(cluster_failure)
         });
         out.i32(THROTTLE_TIME_MS);
         write_error(found.as_ref().err(), out);
@@ -174,7 +174,8 @@ impl Kafka {
     ) -> Result<(), ProtocolError> {
         let creations = body.list(|body| read_creation(version, body))?;
         let valid = creations.iter().flatten().cloned().collect();
-        let created = self.service.add_acls(&self.caller, valid).await.map_err(cluster_failure);
+        let created =
+            self.service.access().add_acls(&self.caller, valid).await.map_err(cluster_failure);
         out.i32(THROTTLE_TIME_MS);
         out.list(&creations, |out, creation| {
             write_error(created.as_ref().err().or(creation.as_ref().err()), out);
@@ -191,7 +192,7 @@ impl Kafka {
     ) -> Result<(), ProtocolError> {
         let filters = body.list(|body| read_filter(version, body))?;
         let valid = filters.iter().flatten().cloned().collect();
-        let removed = self.service.remove_matching_rules(&self.caller, valid).await;
+        let removed = self.service.access().remove_matching_rules(&self.caller, valid).await;
         let removed = removed.map_err(cluster_failure);
         out.i32(THROTTLE_TIME_MS);
         out.list(&filters, |out, filter| {

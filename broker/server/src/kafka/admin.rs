@@ -43,9 +43,9 @@ impl Kafka {
             out.i32(OPERATIONS_OMITTED);
             return Ok(());
         }
-        let cluster = self.service.visible_cluster(&self.caller);
+        let cluster = self.service.cluster().visible_cluster(&self.caller);
         out.string(cluster.id());
-        out.i32(wire_id(self.service.node_id()).unwrap_or(-1));
+        out.i32(wire_id(self.service.cluster().node_id()).unwrap_or(-1));
         self.write_brokers(&cluster, true, out);
         out.i32(self.cluster_operations(include_operations));
         Ok(())
@@ -64,7 +64,7 @@ impl Kafka {
             };
             requested.as_ref().is_none_or(|requested| requested.iter().any(named))
         };
-        let dir = self.service.log_dir(&self.caller);
+        let dir = self.service.cluster().log_dir(&self.caller);
         out.i32(0);
         if version >= 3 {
             out.i16(dir.as_ref().err().map_or(errors::NONE, errors::code_for_cluster));
@@ -110,7 +110,8 @@ impl Kafka {
         let elected = match election_type {
             PREFERRED | UNCLEAN => {
                 let is_unclean = election_type == UNCLEAN;
-                self.service.elect_leaders(&self.caller, requested.as_deref(), is_unclean).await
+                let cluster = self.service.cluster();
+                cluster.elect_leaders(&self.caller, requested.as_deref(), is_unclean).await
             }
             unknown => Err(BrokerError::InvalidArgument {
                 field: "election_type".to_owned(),

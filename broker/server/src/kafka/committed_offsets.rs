@@ -121,8 +121,11 @@ impl Kafka {
         let all = topics.iter().flat_map(|(_, partitions)| partitions);
         let offsets = all.map(|(_, new)| new.clone()).collect();
         let member = (member_id, instance_id);
-        let outcome =
-            self.service.commit_partitions(&self.caller, &group, member, generation, offsets).await;
+        let outcome = self
+            .service
+            .offsets()
+            .commit_partitions(&self.caller, &group, member, generation, offsets)
+            .await;
         let codes = commit_codes(topics, outcome, errors::code_for_commit);
         if version >= 3 {
             out.i32(0);
@@ -222,7 +225,7 @@ impl Kafka {
         let names = topics.iter().flatten().map(|(topic, _)| topic.name.as_str());
         // An unknown topic ID has no name.
         let names = names.filter(|name| !name.is_empty()).collect();
-        let visible = self.service.visible_offsets(&self.caller, group, names).await;
+        let visible = self.service.offsets().visible_offsets(&self.caller, group, names).await;
         let visible = visible.map_err(|error| errors::code_for_group(&error)).and_then(|visible| {
             // A native member's successor must wait for its transaction, even without
             // `require_stable`. Every client retries this code.
@@ -281,7 +284,8 @@ impl Kafka {
         let partitions = topics
             .iter()
             .flat_map(|(topic, all)| all.iter().map(move |it| topic_partition(topic, *it)));
-        let outcome = self.service.delete_offsets(&self.caller, &group, partitions.collect()).await;
+        let outcome =
+            self.service.offsets().delete(&self.caller, &group, partitions.collect()).await;
         let (code, codes) = match outcome {
             Ok(rejected) => {
                 let code = |topic: &TopicKey, index| {

@@ -154,7 +154,7 @@ impl Kafka {
         let mut resources = Vec::new();
         for (code, kind) in RESOURCE_TYPES {
             if types.is_empty() || types.contains(&code) {
-                let names = self.service.list_config_resources(&self.caller, kind);
+                let names = self.service.configs().list_resources(&self.caller, kind);
                 let names = names.map_err(|error| errors::code_for_cluster(&error))?;
                 resources.extend(names.into_iter().map(|name| (code, name)));
             }
@@ -225,10 +225,10 @@ impl Kafka {
     fn config_of(&self, kind: i8, name: &str) -> Result<Vec<ConfigEntry>, Failure> {
         let resource = resource(kind, name)?;
         let failed = |error| failure(resource, &error);
-        let settings = self.service.describe_config(&self.caller, resource).map_err(failed)?;
+        let settings = self.service.configs().describe(&self.caller, resource).map_err(failed)?;
         let rates = match resource {
             ConfigResource::Broker(id) => {
-                self.service.describe_rates(&self.caller, id).map_err(failed)?
+                self.service.configs().describe_rates(&self.caller, id).map_err(failed)?
             }
             _ => Vec::new(),
         };
@@ -326,8 +326,8 @@ impl Kafka {
             return Err((code, message.to_owned()));
         }
         let resource = resource(change.kind, &change.name)?;
-        let altered =
-            self.service.alter_config(&self.caller, resource, change.config, validate_only).await;
+        let configs = self.service.configs();
+        let altered = configs.alter(&self.caller, resource, change.config, validate_only).await;
         altered.map_err(|error| failure(resource, &error))
     }
 }

@@ -77,9 +77,9 @@ impl PendingResponse {
 
 impl Connection {
     pub(super) fn new(kafka: Arc<Kafka>, info: net::Connection, socket: Socket) -> Self {
-        let caller = kafka.service.authenticate_connection(&info, CALL);
+        let caller = kafka.service.authentication().authenticate_connection(&info, CALL);
         let caller = caller.unwrap_or_else(|_| Principal::anonymous().with_host(&info.host));
-        let accepts_secrets = kafka.service.accepts_secrets(&info);
+        let accepts_secrets = kafka.service.authentication().accepts_secrets(&info);
         let sasl = SaslState::new(info.clone());
         let net::Connection { in_flight, gate, slot, listing, host, .. } = info;
         Self {
@@ -134,7 +134,8 @@ impl Connection {
                 return Err(io::Error::other(format!("the login failed: {error}")));
             }
             let kafka = Arc::clone(&self.kafka);
-            let is_unauthenticated = self.kafka.service.must_authenticate(&self.kafka.caller);
+            let is_unauthenticated =
+                self.kafka.service.authorizer().must_authenticate(&self.kafka.caller);
             let bytes_max = if is_unauthenticated { UNAUTHENTICATED_BYTES_MAX } else { usize::MAX };
             let may_read = !is_half_closed
                 && self.admitting.is_none()
@@ -163,7 +164,7 @@ impl Connection {
                         continue;
                     };
                     // Clients retry after a closed connection, but not after a failed login.
-                    kafka.service.check_access_is_current(&kafka.caller).map_err(io::Error::other)?;
+                    kafka.service.authorizer().check_access_is_current(&kafka.caller).map_err(io::Error::other)?;
                     if is_raw {
                         self.sasl.begin_raw(&self.kafka, frame);
                         continue;
@@ -182,7 +183,7 @@ impl Connection {
                         }
                     }
                 }
-                () = kafka.service.access_revoked(&kafka.caller) => {
+                () = kafka.service.authorizer().access_revoked(&kafka.caller) => {
                     return Err(io::Error::other("the client's credentials are no longer valid"));
                 }
                 () = wait_until_set(&mut closing) => return Ok(()),
@@ -206,9 +207,9 @@ impl Connection {
 
     /// Checks that the caller is authenticated and within its connection quota.
     fn admit(&self) -> Result<(), BrokerError> {
-        self.kafka.service.check_authenticated(&self.kafka.caller)?;
-        self.kafka.service.list_connection(&self.listing, &self.kafka.caller, "Kafka");
-        self.kafka.service.take_connection_slot(&self.kafka.caller, &self.client.slot)
+        self.kafka.service.authorizer().check_authenticated(&self.kafka.caller)?;
+        self.kafka.service.monitoring().list_connection(&self.listing, &self.kafka.caller, "Kafka");
+        self.kafka.service.quotas().take_connection_slot(&self.kafka.caller, &self.client.slot)
     }
 
     fn set_caller(&mut self, principal: Principal) {
@@ -391,7 +392,7 @@ fn begin(
     async move {
         let (api, version) = (request.api, request.version);
         let wait_max = throttle::request_wait_max(api);
-        let admitted = kafka.service.throttle_request(&kafka.caller, wait_max).await;
+        let admitted = kafka.service.quotas().throttle_request(&kafka.caller, wait_max).await;
         let admitted = admitted.map_err(|_| throttle::ACCESS_CHANGED)?;
         let response = match request.api.key {
             PRODUCE => super::produce::begin(kafka, client, request).await?,
@@ -444,7 +445,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
             if let Ok(software) = ClientSoftware::read(body) {
                 *client.software.lock() = software;
             }
-            return Ok(Some(api_versions(&request, &kafka.service.features())));
+            return Ok(Some(api_versions(&request, &kafka.service.cluster().features())));
         }
         19 => kafka.create_topics(version, body, out_ref).await?,
         20 => kafka.delete_topics(version, body, out_ref).await?,

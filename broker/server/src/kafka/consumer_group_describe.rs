@@ -44,18 +44,19 @@ impl Kafka {
         };
         let mut results = Vec::with_capacity(request.groups.len());
         for name in request.groups {
-            let described = match self.service.describe_kafka_group(&self.caller, &name).await {
-                Ok(group) if group.group_type == GroupType::Consumer => Ok(group),
-                // Clients then try DescribeGroups.
-                Ok(_) => Err((
-                    errors::GROUP_ID_NOT_FOUND,
-                    Some(format!("group '{name}' is a classic group")),
-                )),
-                Err(error) => Err((errors::code_for_group(&error), Some(error.to_string()))),
-            };
+            let described =
+                match self.service.groups().describe_kafka_group(&self.caller, &name).await {
+                    Ok(group) if group.group_type == GroupType::Consumer => Ok(group),
+                    // Clients then try DescribeGroups.
+                    Ok(_) => Err((
+                        errors::GROUP_ID_NOT_FOUND,
+                        Some(format!("group '{name}' is a classic group")),
+                    )),
+                    Err(error) => Err((errors::code_for_group(&error), Some(error.to_string()))),
+                };
             let authorized_operations =
                 match request.include_authorized_operations && described.is_ok() {
-                    true => self.service.group_operations(&self.caller, &name),
+                    true => self.service.groups().group_operations(&self.caller, &name),
                     false => OPERATIONS_OMITTED,
                 };
             results.push(GroupResult { name, described, authorized_operations });

@@ -89,7 +89,7 @@ impl Kafka {
 
     async fn run_heartbeat(&self, request: HeartbeatRequest) -> HeartbeatResponse {
         let member_id = request.member_id.clone();
-        match self.service.consumer_heartbeat(&self.caller, request).await {
+        match self.service.groups().consumer_heartbeat(&self.caller, request).await {
             Ok(heartbeat) => HeartbeatResponse {
                 member_id,
                 epoch: heartbeat.epoch,

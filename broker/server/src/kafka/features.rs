@@ -88,7 +88,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let UpdateRequest { levels } = UpdateRequest::read(version, body)?;
-        let updated = match self.service.update_features(&self.caller, &levels).await {
+        let updated = match self.service.cluster().update_features(&self.caller, &levels).await {
             Ok(()) => Ok(levels.into_iter().map(|(name, _)| name).collect()),
             Err(FeatureUpdateError::InvalidLevel(why)) => Err((INVALID_UPDATE_VERSION, why)),
             Err(FeatureUpdateError::Broker(error)) => Err(cluster_failure(error)),

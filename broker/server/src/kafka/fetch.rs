@@ -72,12 +72,17 @@ impl Kafka {
         };
         let (position, can_reach) = (&self.session.fetch_position, |node| self.can_reach(node));
         let (mut fetched, throttle) =
-            self.service.poll(&self.caller, &targets, bounds, position, can_reach).await;
+            self.service.consume().poll(&self.caller, &targets, bounds, position, can_reach).await;
         if let Some(format) = message_format(version) {
             let (caller, bytes_max) = (&self.caller, bounds.bytes_max);
             // Boxed, so that this rare path does not enlarge the future of every request.
-            let converted =
-                self.service.convert_polled(caller, &targets, &mut fetched, format, bytes_max);
+            let converted = self.service.consume().convert_polled(
+                caller,
+                &targets,
+                &mut fetched,
+                format,
+                bytes_max,
+            );
             Box::pin(converted).await;
         }
         write_head(version, throttle_time_ms(throttle), errors::NONE, out);
@@ -94,7 +99,8 @@ impl Kafka {
     }
 
     fn can_reach(&self, node: NodeId) -> bool {
-        let address = self.service.node_view(node).and_then(|node| self.address_of(&node));
+        let address =
+            self.service.cluster().node_view(node).and_then(|node| self.address_of(&node));
         address.is_some() && wire_id(node).is_some()
     }
 

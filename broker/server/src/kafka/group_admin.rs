@@ -109,7 +109,7 @@ impl Kafka {
         let wants_operations = version >= 3 && body.boolean()?;
         let mut groups = Vec::with_capacity(names.len());
         for name in names {
-            let described = self.service.describe_kafka_group(&self.caller, &name).await;
+            let described = self.service.groups().describe_kafka_group(&self.caller, &name).await;
             groups.push((name, described.map(as_classic)));
         }
         if version >= 1 {
@@ -151,7 +151,7 @@ impl Kafka {
             });
             if version >= 3 {
                 out.i32(match wants_operations && code == errors::NONE {
-                    true => self.service.group_operations(&self.caller, &name),
+                    true => self.service.groups().group_operations(&self.caller, &name),
                     false => OPERATIONS_OMITTED,
                 });
             }
@@ -168,7 +168,7 @@ impl Kafka {
     ) -> Result<(), ProtocolError> {
         let states = if version >= 4 { body.list(Reader::string)? } else { Vec::new() };
         let kinds = if version >= 5 { body.list(Reader::string)? } else { Vec::new() };
-        let (code, listed) = match self.service.list_kafka_groups(&self.caller).await {
+        let (code, listed) = match self.service.groups().list_kafka_groups(&self.caller).await {
             Ok(listed) => (errors::NONE, listed),
             Err(error) => (errors::code_for_group(&error), Vec::new()),
         };
@@ -209,7 +209,7 @@ impl Kafka {
         names.retain(|name| seen.insert(name.clone()));
         let mut outcomes = Vec::with_capacity(names.len());
         for name in names {
-            let code = match self.service.delete_group(&self.caller, &name).await {
+            let code = match self.service.groups().delete(&self.caller, &name).await {
                 Ok(()) => errors::NONE,
                 Err(error) => errors::code_for_group(&error),
             };

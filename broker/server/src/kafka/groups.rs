@@ -86,11 +86,11 @@ impl Kafka {
         };
         let found = match kind {
             GROUP => {
-                let found = self.service.find_coordinator(&self.caller, &key).await;
+                let found = self.service.groups().find_coordinator(&self.caller, &key).await;
                 found.map_err(|error| (errors::code_for_group(&error), error))
             }
             TRANSACTION => {
-                let found = self.service.find_transaction_coordinator(&self.caller, &key).await;
+                let found = self.service.transactions().find_coordinator(&self.caller, &key).await;
                 found.map_err(|error| (errors::code_for_transaction(&error, true), error))
             }
             // COORDINATOR_NOT_AVAILABLE would make the client retry forever.
@@ -166,7 +166,7 @@ impl Kafka {
             requires_known_member_id: version >= 4,
             may_skip_assignment: version >= 9,
         };
-        let joined = match self.service.join_classic(&self.caller, &group, request).await {
+        let joined = match self.service.groups().join_classic(&self.caller, &group, request).await {
             Ok(Reply::Joined(joined)) => joined,
             Ok(Reply::Error(error)) => {
                 let id =
@@ -205,8 +205,8 @@ impl Kafka {
             body.tags().map(|()| assignment)
         })?;
         let member = (member_id, instance_id);
-        let outcome = self
-            .service
+        let groups = self.service.groups();
+        let outcome = groups
             .sync_classic(&self.caller, &group, member, generation, protocol, assignments)
             .await;
         let (code, synced) = match outcome {
@@ -240,7 +240,7 @@ impl Kafka {
         let instance_id = if version >= 3 { body.nullable_string()? } else { None };
         let member = (member_id, instance_id);
         let outcome =
-            self.service.heartbeat_classic(&self.caller, &group, member, generation).await;
+            self.service.groups().heartbeat_classic(&self.caller, &group, member, generation).await;
         if version >= 1 {
             out.i32(0);
         }
@@ -266,7 +266,8 @@ impl Kafka {
                 body.tags().map(|()| member)
             })?,
         };
-        let outcome = self.service.leave_classic(&self.caller, &group, members.clone()).await;
+        let outcome =
+            self.service.groups().leave_classic(&self.caller, &group, members.clone()).await;
         let (group_code, member_results) = match outcome {
             Ok(member_results) => (errors::NONE, member_results),
             Err(error) => (errors::code_for_group(&error), Vec::new()),

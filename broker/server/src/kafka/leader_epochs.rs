@@ -87,6 +87,7 @@ impl Kafka {
         };
         match self
             .service
+            .partitions()
             .leader_epoch_end(&self.caller, topic, partition, query, current_leader_epoch)
             .await
         {

@@ -132,7 +132,7 @@ impl Kafka {
             }
         }
         // A topic that was just created has leaders that the earlier snapshot lacks.
-        let cluster = self.service.visible_cluster(&self.caller);
+        let cluster = self.service.cluster().visible_cluster(&self.caller);
         self.write_nodes(version, &cluster, out);
         let states = self.partition_states(&cluster);
         out.list(results, |out, TopicResult { name, id, topic }| {
@@ -154,7 +154,7 @@ impl Kafka {
             Self::write_partitions(version, &states, partitions, out);
             if version >= 8 {
                 let name = authorized.filter(|_| request.include_topic_operations);
-                let operations = |name| self.service.topic_operations(&self.caller, name);
+                let operations = |name| self.service.cluster().topic_operations(&self.caller, name);
                 out.i32(name.map_or(OPERATIONS_OMITTED, operations));
             }
             out.tags();
@@ -169,14 +169,18 @@ impl Kafka {
     }
 
     pub(super) fn cluster_operations(&self, is_included: bool) -> i32 {
-        if is_included { self.service.cluster_operations(&self.caller) } else { OPERATIONS_OMITTED }
+        if is_included {
+            self.service.cluster().cluster_operations(&self.caller)
+        } else {
+            OPERATIONS_OMITTED
+        }
     }
 
     /// Waits until this node has caught up. Until then, newer topics would appear deleted.
     pub(super) async fn caught_up_cluster(&self) -> Result<VisibleCluster<'_>, ProtocolError> {
         let deadline = self.service.clock.monotonic() + CATCH_UP_MAX;
         loop {
-            match self.service.current_cluster(&self.caller) {
+            match self.service.cluster().current_cluster(&self.caller) {
                 Ok(cluster) => return Ok(cluster),
                 Err(_) if self.service.clock.monotonic() < deadline => {
                     tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
@@ -190,14 +194,14 @@ impl Kafka {
 
     async fn topic_by_name(&self, name: String, id: Uuid, may_create: bool) -> TopicResult {
         let found = match may_create {
-            true => self.service.topic_or_create(&self.caller, &name).await,
-            false => self.service.topic_for(&self.caller, &name),
+            true => self.service.topics().get_or_create(&self.caller, &name).await,
+            false => self.service.partitions().topic_for(&self.caller, &name),
         };
         TopicResult { name: Some(name), id, topic: found.map_err(|error| code_for_topic(&error)) }
     }
 
     async fn topic_by_id(&self, id: Uuid) -> TopicResult {
-        match self.service.topic_name_by_id(&self.caller, id) {
+        match self.service.partitions().topic_name_by_id(&self.caller, id) {
             Ok(name) => {
                 let TopicResult { name, id, topic } = self.topic_by_name(name, id, false).await;
                 // READ or WRITE permission is enough to resolve an ID, so hide the name if DESCRIBE
@@ -256,7 +260,7 @@ impl Kafka {
             out.nullable_string(Some(cluster.id()));
         }
         if version >= 1 {
-            out.i32(wire_id(self.service.node_id()).unwrap_or(-1));
+            out.i32(wire_id(self.service.cluster().node_id()).unwrap_or(-1));
         }
     }
 

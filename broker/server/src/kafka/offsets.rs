@@ -146,8 +146,14 @@ impl Kafka {
         };
         let partition = partition_number(request.index);
         let PartitionRequest { isolation, known_epoch, .. } = request;
-        let found =
-            self.service.find_offset(&self.caller, topic, partition, query, isolation, known_epoch);
+        let found = self.service.partitions().find_offset(
+            &self.caller,
+            topic,
+            partition,
+            query,
+            isolation,
+            known_epoch,
+        );
         found.await.map_err(|error| errors::code_for(&error))
     }
 }

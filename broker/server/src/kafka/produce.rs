@@ -94,7 +94,7 @@ pub(super) async fn begin(
     let bytes =
         topics.iter().flat_map(|(_, partitions)| partitions).filter_map(|it| it.records.as_ref());
     let bytes = bytes.map(|it| it.len() as u64).sum();
-    let admitted = kafka.service.throttle_publish(&kafka.caller, bytes);
+    let admitted = kafka.service.quotas().throttle_publish(&kafka.caller, bytes);
     let admitted = match throttle::produce_wait_max(acks, timeout_ms) {
         Some(wait_max) => {
             tokio::time::timeout(wait_max, admitted).await.map_err(|_| throttle::PRODUCE_EXPIRED)?
@@ -143,12 +143,17 @@ pub(super) async fn begin(
                             && MessageFormat::of(&batch.batch).is_some()
                         {
                             let set = std::mem::take(&mut batch.batch);
-                            let converted =
-                                service.convert_message_set(caller, &topic.name, partition, set);
+                            let converted = service.consume().convert_message_set(
+                                caller,
+                                &topic.name,
+                                partition,
+                                set,
+                            );
                             batch.batch = converted.boxed().await?;
                         }
                         let (allowed, in_flight) = (&mut publish_cache, &client.in_flight);
                         service
+                            .produce()
                             .append(caller, allowed, in_flight, batch, origin, transaction.into())
                             .await
                     };
@@ -204,8 +209,8 @@ async fn finish(
                     Ok(enqueued) => {
                         let partition = partition_number(entry.index);
                         let is_stamped = enqueued.stamps_append_time();
-                        let ack =
-                            kafka.service.wait_for_append(enqueued, 0, topic, partition).await;
+                        let produce = kafka.service.produce();
+                        let ack = produce.wait_for_append(enqueued, 0, topic, partition).await;
                         let written = ack.map(|ack| Written {
                             base_offset: ack.base_offset,
                             log_append_time_ms: is_stamped.then_some(ack.append_time_ms),
@@ -283,7 +288,11 @@ impl Kafka {
     ) -> Result<TransactionPermit, Rejection> {
         let enlist =
             if version >= errors::PRODUCE_TV2_VERSION { Enlist::Add } else { Enlist::VerifyOnly };
-        let permit = self.service.permit_transactional_write(&self.caller, name.into(), enlist);
+        let permit = self.service.transactions().permit_transactional_write(
+            &self.caller,
+            name.into(),
+            enlist,
+        );
         permit.map_err(|error| {
             let rejection = self.rejection(&error, version);
             match rejection.code {
@@ -303,6 +312,7 @@ impl Kafka {
     }
 
     fn log_start(&self, topic: &str, partition: u32) -> i64 {
-        self.service.log_start_for_producer(&self.caller, topic, partition).unwrap_or(-1)
+        let partitions = self.service.partitions();
+        partitions.log_start_for_producer(&self.caller, topic, partition).unwrap_or(-1)
     }
 }

@@ -149,7 +149,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let request = Request::read(body)?;
-        let response = match self.service.describe_quorum(&self.caller).await {
+        let response = match self.service.cluster().describe_quorum(&self.caller).await {
             Ok(quorum) => {
                 let quorum = request.names_only_the_metadata().then_some(quorum);
                 Response { failure: None, topics: request.topics, quorum }

@@ -276,7 +276,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let request = DescribeRequest::read(body)?;
-        let quotas = self.service.quotas(&self.caller).map_err(cluster_failure);
+        let quotas = self.service.quotas().list(&self.caller).map_err(cluster_failure);
         DescribeResponse { quotas: quotas.and_then(|quotas| request.select(&quotas)) }.write(out);
         Ok(())
     }
@@ -304,7 +304,7 @@ impl Kafka {
     }
 
     async fn alter_quota(&self, entry: &Alteration, validate_only: bool) -> Result<(), Failure> {
-        let altered = self.service.alter_quota(&self.caller, entry.to_change()?, validate_only);
+        let altered = self.service.quotas().alter(&self.caller, entry.to_change()?, validate_only);
         altered.await.map_err(cluster_failure)
     }
 }

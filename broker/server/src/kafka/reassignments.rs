@@ -150,7 +150,7 @@ impl Kafka {
     ) -> Result<(), ProtocolError> {
         let request = AlterRequest::read(version, body)?;
         let allow_replication_factor_change = request.allow_replication_factor_change;
-        let altered = self.service.alter_reassignments(
+        let altered = self.service.cluster().alter_reassignments(
             &self.caller,
             request.reassignments(),
             allow_replication_factor_change,
@@ -176,7 +176,8 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let request = ListRequest::read(body)?;
-        let listed = self.service.list_reassignments(&self.caller, request.topics.as_deref());
+        let listed =
+            self.service.cluster().list_reassignments(&self.caller, request.topics.as_deref());
         let (status, topics) = match listed.await {
             Ok(topics) => (Status::default(), topics),
             Err(error) => (Status::failed(errors::code_for_cluster(&error), &error), Vec::new()),

@@ -160,7 +160,7 @@ impl SaslState {
             let step = verifier.run(mechanism, scram, &token).await;
             if let Err(error) = &step {
                 let user = verifier.user.unwrap_or_default();
-                kafka.service.audit_failed_login(&user, &connection.host, CALL, error);
+                kafka.service.authorizer().audit_failed_login(&user, &connection.host, CALL, error);
             }
             step
         }
@@ -190,19 +190,19 @@ impl TokenVerifier<'_> {
             (Some(Mechanism::Plain), _) => (self.plain(token).await?, Bytes::new()),
             (Some(Mechanism::OauthBearer), _) => (self.oauth_bearer(token).await?, Bytes::new()),
             (Some(Mechanism::Scram(hash)), None) => {
-                let (scram, challenge) = service.begin_scram(hash, token)?;
+                let (scram, challenge) = service.authentication().begin_scram(hash, token)?;
                 return Ok(SaslStep::ScramChallenge(Box::new(scram), challenge.into()));
             }
             (Some(Mechanism::Scram(_)), Some(scram)) => {
                 self.user = Some(scram.user.clone());
                 let (signature, principal) =
-                    service.finish_scram(self.connection, &scram, token).await?;
+                    service.authentication().finish_scram(self.connection, &scram, token).await?;
                 (principal, signature.into())
             }
         };
         if *principal.auth_method() == AuthMethod::Anonymous {
             let user = self.user.as_deref().unwrap_or_default();
-            service.audit_tolerated_login(user, &self.connection.host, CALL);
+            service.authorizer().audit_tolerated_login(user, &self.connection.host, CALL);
         }
         // Re-authentication must not change the principal (KIP-368).
         let caller = &self.kafka.caller;
@@ -225,7 +225,7 @@ impl TokenVerifier<'_> {
         };
         self.user = Some(user.to_owned());
         check_authzid(authzid, user)?;
-        self.kafka.service.authenticate_user(self.connection, user, password).await
+        self.kafka.service.authentication().authenticate_user(self.connection, user, password).await
     }
 
     /// Verifies an OAUTHBEARER token: a GS2 header, then `key=value` fields that each end with
@@ -239,7 +239,8 @@ impl TokenVerifier<'_> {
         if !scheme.eq_ignore_ascii_case("bearer") {
             return Err(auth_error("the OAUTHBEARER token has no field 'auth=Bearer TOKEN'"));
         }
-        let principal = self.kafka.service.authenticate_token(bearer.trim()).await?;
+        let principal =
+            self.kafka.service.authentication().authenticate_token(bearer.trim()).await?;
         if let Some((authzid, _)) = split_gs2_header(token)
             && *principal.auth_method() != AuthMethod::Anonymous
         {

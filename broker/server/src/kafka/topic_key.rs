@@ -71,7 +71,7 @@ impl Kafka {
             return Ok(TopicKey { name: read_topic_name(body)?, ..TopicKey::default() });
         }
         let id = body.uuid()?;
-        Ok(match self.service.topic_name_by_id(&self.caller, id) {
+        Ok(match self.service.partitions().topic_name_by_id(&self.caller, id) {
             Ok(name) => TopicKey { name, id: Some(id), unresolved: None },
             Err(error) => TopicKey { name: String::new(), id: Some(id), unresolved: Some(error) },
         })
@@ -79,7 +79,7 @@ impl Kafka {
 
     /// Returns the ID of a topic that exists and that the caller may see.
     pub(super) fn topic_id(&self, name: &str) -> Option<Uuid> {
-        Uuid::parse_str(&self.service.visible_topic(&self.caller, name)?.id).ok()
+        Uuid::parse_str(&self.service.partitions().visible_topic(&self.caller, name)?.id).ok()
     }
 
     /// Builds the key of a topic for a response, looking up its ID if `by_id` is set.

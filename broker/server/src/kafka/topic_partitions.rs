@@ -146,7 +146,7 @@ impl Kafka {
         } else {
             let names = request.topics.into_iter().filter(|name| *name >= cursor.topic_name);
             let topics = names.map(|name| {
-                let found = self.service.topic_for(&self.caller, &name);
+                let found = self.service.partitions().topic_for(&self.caller, &name);
                 (name, found.map_err(|error| code_for_topic(&error)))
             });
             self.page(topics, &cursor, limit as usize, &states)
@@ -201,14 +201,17 @@ impl Kafka {
             id: Uuid::parse_str(&topic.id).unwrap_or_default(),
             is_internal: is_internal(&topic.name),
             partitions: indexes.map(|index| (index, states.of(&topic.partitions[index]))).collect(),
-            authorized_operations: self.service.topic_operations(&self.caller, &topic.name),
+            authorized_operations: self
+                .service
+                .cluster()
+                .topic_operations(&self.caller, &topic.name),
         }
     }
 
     fn failed_topic(&self, name: String, code: i16) -> TopicResponse {
         let authorized_operations = match code {
             errors::TOPIC_AUTHORIZATION_FAILED => OPERATIONS_OMITTED,
-            _ => self.service.topic_operations(&self.caller, &name),
+            _ => self.service.cluster().topic_operations(&self.caller, &name),
         };
         TopicResponse { authorized_operations, ..TopicResponse::failed(name, code) }
     }

@@ -100,7 +100,7 @@ impl Kafka {
         &self,
         assignment: impl IntoIterator<Item = &'a Vec<i32>>,
     ) -> Result<(Assignment, u32), (i16, String)> {
-        let cluster = self.service.visible_cluster(&self.caller);
+        let cluster = self.service.cluster().visible_cluster(&self.caller);
         let assignment: Assignment =
             assignment.into_iter().map(|ids| ids.iter().copied().map(node_id).collect()).collect();
         let replicas = assignment.first().map_or(0, Vec::len);
@@ -121,7 +121,7 @@ impl Kafka {
         validate_only: bool,
     ) -> Result<CreatedTopic, (i16, String)> {
         let name = requested.name.clone();
-        let creation = self.service.begin_topic_creation(&self.caller, &name).await;
+        let creation = self.service.topics().begin_creation(&self.caller, &name).await;
         let creation = creation.map_err(|error| failure(&error))?;
         let request = self.new_topic(requested);
         if let (Err((_, why)), false) = (&request, validate_only) {
@@ -156,7 +156,7 @@ impl Kafka {
             (request.assignment, request.replication_factor) =
                 self.check_assignment(assignments.iter().map(|it| &it.1))?;
         }
-        let cluster = self.service.visible_cluster(&self.caller);
+        let cluster = self.service.cluster().visible_cluster(&self.caller);
         request.replication_factor = cluster.replicas_for_kafka(request.replication_factor);
         Ok(request)
     }
@@ -171,7 +171,7 @@ impl Kafka {
         let (_timeout, validate_only) = (body.i32()?, version >= 1 && body.boolean()?);
         let (requested, mut outcomes) = split_duplicates(requested, |it| &it.name);
         for (name, _) in outcomes.iter().filter(|_| !validate_only) {
-            if let Ok(creation) = self.service.begin_topic_creation(&self.caller, name).await {
+            if let Ok(creation) = self.service.topics().begin_creation(&self.caller, name).await {
                 creation.reject(DUPLICATE_TOPIC).await;
             }
         }
@@ -252,9 +252,9 @@ impl Kafka {
     }
 
     async fn delete_by_name(&self, name: &str) -> (TopicRef, Result<(), (i16, String)>) {
-        let deleted = self.service.delete_topic(&self.caller, name).await;
+        let deleted = self.service.topics().delete(&self.caller, name).await;
         let id = deleted.as_ref().ok().and_then(|id| Uuid::parse_str(id).ok()).unwrap_or_default();
-        let is_missing = || self.service.visible_cluster(&self.caller).lacks_topic(name);
+        let is_missing = || self.service.cluster().visible_cluster(&self.caller).lacks_topic(name);
         let outcome = deleted.map(drop).map_err(|error| match error {
             // Kafka checks DESCRIBE, then existence, then DELETE.
             BrokerError::NotAllowed { .. } if is_missing() => {
@@ -266,7 +266,7 @@ impl Kafka {
     }
 
     async fn delete_by_id(&self, id: Uuid) -> (TopicRef, Result<(), (i16, String)>) {
-        let Some(deletion) = self.service.delete_topic_by_id(&self.caller, id).await else {
+        let Some(deletion) = self.service.topics().delete_by_id(&self.caller, id).await else {
             let unknown = (errors::UNKNOWN_TOPIC_ID, "no topic has this ID".to_owned());
             return (TopicRef { name: None, id }, Err(unknown));
         };
@@ -316,7 +316,7 @@ impl Kafka {
         let partitions = count.max(1).unsigned_abs();
         let name = name.to_owned();
         let request = v1::TopicServiceUpdateRequest { name, partitions, ..Default::default() };
-        let update = self.service.begin_topic_update(&self.caller, request).await;
+        let update = self.service.topics().begin_update(&self.caller, request).await;
         let update = update.map_err(|error| failure(&error))?;
         let (current, factor) = update.size().map_err(|error| failure(&error))?;
         if partitions as usize <= current {
@@ -332,7 +332,8 @@ impl Kafka {
                     "the assignment must cover exactly the new partitions",
                 ));
             }
-            let raised = self.service.visible_cluster(&self.caller).replicas_for_kafka(replicas);
+            let raised =
+                self.service.cluster().visible_cluster(&self.caller).replicas_for_kafka(replicas);
             if factor != replicas && factor != raised {
                 return Err(invalid_assignment(format!(
                     "the assignment has {replicas} replicas per partition, but the topic has {factor}"
@@ -366,8 +367,11 @@ impl Kafka {
                 let at = if offset == -1 { At::End(End {}) } else { At::Offset(offset) };
                 (partition_number(index), v1::Position { at: Some(at) })
             });
-            let starts =
-                self.service.trim_led_partitions(&self.caller, &topic, positions.collect());
+            let starts = self.service.topics().trim_led_partitions(
+                &self.caller,
+                &topic,
+                positions.collect(),
+            );
             let trimmed: Vec<_> = match starts.await {
                 Ok(starts) => partitions.into_iter().zip(starts).map(trim_result).collect(),
                 Err(error) => partitions

@@ -158,7 +158,8 @@ impl Kafka {
         transactional_ids.retain(|name| seen.insert(name.clone()));
         let mut described = Vec::new();
         for transactional_id in transactional_ids {
-            let found = self.service.describe_transaction_here(&self.caller, &transactional_id);
+            let transactions = self.service.transactions();
+            let found = transactions.describe_transaction_here(&self.caller, &transactional_id);
             let found =
                 found.await.map_err(|error| match TransactionErrorKind::from_error(&error) {
                     Some(TransactionErrorKind::Unknown) => errors::TRANSACTIONAL_ID_NOT_FOUND,
@@ -201,7 +202,8 @@ impl Kafka {
             open_ms_min: u64::try_from(request.duration_ms).ok(),
             ..Default::default()
         };
-        let listed = self.service.list_transactions_here(&self.caller, &filter).await;
+        let listed =
+            self.service.transactions().list_transactions_here(&self.caller, &filter).await;
         let mut listed =
             listed.map_err(|error| match errors::code_for_transaction(&error, true) {
                 // Clients retry only this code on the same broker.
@@ -225,8 +227,11 @@ impl Kafka {
             indexes.retain(|index| seen_in_topic.insert(*index));
             let mut partitions = Vec::with_capacity(indexes.len());
             for index in indexes {
-                let producers =
-                    self.service.describe_producers(&self.caller, &topic, partition_number(index));
+                let producers = self.service.transactions().describe_producers(
+                    &self.caller,
+                    &topic,
+                    partition_number(index),
+                );
                 partitions.push(PartitionProducers { index, producers: producers.await });
             }
             topics.push((topic, partitions));
@@ -272,8 +277,12 @@ impl Kafka {
 
     async fn abort_in(&self, topic: &str, index: i32, producer: ProducerEpoch) -> i16 {
         let partition = partition_number(index);
-        let aborted =
-            self.service.abort_transaction_in_partition(&self.caller, topic, partition, producer);
+        let aborted = self.service.transactions().abort_in_partition(
+            &self.caller,
+            topic,
+            partition,
+            producer,
+        );
         aborted.await.map_or_else(|error| errors::code_for_cluster(&error), |()| errors::NONE)
     }
 }

@@ -91,7 +91,8 @@ impl Kafka {
             generation: request.generation_id,
             offsets: partitions.map(|(_, new)| new.clone()).collect(),
         };
-        let outcome = self.service.commit_partitions_in_transaction(&self.caller, offsets).await;
+        let transactions = self.service.transactions();
+        let outcome = transactions.commit_partitions_in_transaction(&self.caller, offsets).await;
         let topics = commit_codes(request.topics, outcome, |error| code(version, error));
         TxnOffsetCommitResponse { throttle_time_ms: 0, topics }.encode(out);
         Ok(())

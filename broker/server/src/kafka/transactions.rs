@@ -96,7 +96,8 @@ impl Kafka {
             Some(name) => {
                 let timeout_ms = u32::try_from(timeout_ms).unwrap_or(0);
                 let current = Some(current).filter(|it| *it != NO_PRODUCER);
-                self.service
+                let transactions = self.service.transactions();
+                transactions
                     .initialize_transactional_id(&self.caller, &name, timeout_ms, current)
                     .await
                     .map_err(|it| errors::code_for_transaction(&it, version >= INIT_FENCED_VERSION))
@@ -108,7 +109,7 @@ impl Kafka {
 
     /// An idempotent producer always gets a new ID, even if it sends its previous one.
     async fn new_idempotent_producer(&self) -> Result<ProducerEpoch, i16> {
-        match self.service.allocate_kafka_producer_id(&self.caller).await {
+        match self.service.produce().allocate_kafka_producer_id(&self.caller).await {
             Ok(id) => Ok(ProducerEpoch { id, epoch: 0 }),
             Err(BrokerError::NotAllowed { .. } | BrokerError::NotAuthenticated { .. }) => {
                 Err(errors::CLUSTER_AUTHORIZATION_FAILED)
@@ -129,9 +130,9 @@ impl Kafka {
             .iter()
             .flat_map(|(topic, all)| all.iter().map(|it| (topic.as_str(), partition_number(*it))))
             .collect();
-        let added = self
-            .service
-            .add_partitions_to_transaction(&self.caller, &transactional_id, producer, &partitions)
+        let transactions = self.service.transactions();
+        let added = transactions
+            .add_partitions(&self.caller, &transactional_id, producer, &partitions)
             .await;
         let code_at = |position: usize| match &added {
             Ok(()) => errors::NONE,
@@ -163,7 +164,7 @@ impl Kafka {
     ) -> Result<(), ProtocolError> {
         let TransactionHeader { transactional_id, producer } = TransactionHeader::read(body)?;
         let group = body.string()?;
-        let added = self.service.add_offsets_to_transaction(
+        let added = self.service.transactions().add_offsets(
             &self.caller,
             &transactional_id,
             producer,
@@ -188,8 +189,8 @@ impl Kafka {
         let TransactionHeader { transactional_id, producer } = TransactionHeader::read(body)?;
         let outcome = Outcome::from_is_commit(body.boolean()?);
         let protocol = if version >= END_TV2_VERSION { Protocol::Tv2 } else { Protocol::Tv1 };
-        let next = self
-            .service
+        let transactions = self.service.transactions();
+        let next = transactions
             .end_kafka_transaction(&self.caller, &transactional_id, producer, outcome, protocol)
             .await
             .map_err(|error| errors::code_for_transaction(&error, version >= FENCED_VERSION));

@@ -68,7 +68,7 @@ impl Kafka {
             body.tags().map(|()| name)
         })?;
         let names = names.unwrap_or_default();
-        let users = self.service.scram_credentials(&self.caller, names.clone());
+        let users = self.service.access().scram_credentials(&self.caller, names.clone());
         let (users, failure) = match users {
             Ok(users) => (users, None),
             // Kafka repeats the error for each requested user.
@@ -121,7 +121,8 @@ impl Kafka {
         let mut results = Vec::new();
         for (name, ScramChange { set, deleted_bits, mut failure }) in changes {
             if failure.is_none() {
-                let altered = self.service.alter_scram(&self.caller, &name, set, deleted_bits);
+                let altered =
+                    self.service.access().alter_scram(&self.caller, &name, set, deleted_bits);
                 failure = altered.await.map_err(scram_failure).err();
             }
             results.push((name, failure));

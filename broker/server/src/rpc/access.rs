@@ -33,14 +33,18 @@ async fn get_auth(
     request: Request<v1::GetAuthRequest>,
 ) -> Result<Response<v1::GetAuthResponse>, Status> {
     let principal = caller_of(&request)?.to_string();
-    Ok(Response::new(v1::GetAuthResponse { state: context.auth_state().into(), principal }))
+    Ok(Response::new(v1::GetAuthResponse {
+        state: context.service.authorizer().auth_state().into(),
+        principal,
+    }))
 }
 
 async fn set_auth(
     context: ListenerContext,
     request: Request<v1::SetAuthRequest>,
 ) -> Result<Response<v1::SetAuthResponse>, Status> {
-    let set = context.set_auth(&caller_of(&request)?, request.get_ref().state()).await;
+    let set =
+        context.service.access().set_auth(&caller_of(&request)?, request.get_ref().state()).await;
     context.respond(set.map(|()| v1::SetAuthResponse {}))
 }
 
@@ -48,7 +52,7 @@ async fn put_user(
     context: ListenerContext,
     request: Request<v1::PutUserRequest>,
 ) -> Result<Response<v1::PutUserResponse>, Status> {
-    let put = context.put_user(&caller_of(&request)?, request.into_inner()).await;
+    let put = context.service.access().put_user(&caller_of(&request)?, request.into_inner()).await;
     context.respond(put.map(|()| v1::PutUserResponse {}))
 }
 
@@ -56,7 +60,8 @@ async fn remove_user(
     context: ListenerContext,
     request: Request<v1::RemoveUserRequest>,
 ) -> Result<Response<v1::RemoveUserResponse>, Status> {
-    let removed = context.remove_user(&caller_of(&request)?, &request.get_ref().name).await;
+    let removed =
+        context.service.access().remove_user(&caller_of(&request)?, &request.get_ref().name).await;
     context.respond(removed.map(|()| v1::RemoveUserResponse {}))
 }
 
@@ -67,7 +72,7 @@ async fn list_users(
     let kind_max = request.metadata().get(KIND_MAX_HEADER);
     let kind_max: Option<i32> = kind_max.and_then(|value| value.to_str().ok()?.parse().ok());
     let kind_max = kind_max.unwrap_or(ResourceType::Cluster.into());
-    let response = context.users(&caller_of(&request)?).map(|mut users| {
+    let response = context.service.access().users(&caller_of(&request)?).map(|mut users| {
         users.iter_mut().for_each(|user| limit_resource_types(user, kind_max));
         v1::ListUsersResponse { users }
     });
@@ -81,7 +86,7 @@ async fn change_right(
     let caller = caller_of(&request)?;
     let v1::ChangeRightRequest { user, right, is_withdrawn } = request.into_inner();
     let right = right.unwrap_or_default();
-    let changed = context.change_right(&caller, &user, &right, is_withdrawn).await;
+    let changed = context.service.access().change_right(&caller, &user, &right, is_withdrawn).await;
     context.respond(changed.map(|()| v1::ChangeRightResponse {}))
 }
 
@@ -91,7 +96,7 @@ async fn create_key(
 ) -> Result<Response<v1::CreateKeyResponse>, Status> {
     let caller = caller_of(&request)?;
     let v1::CreateKeyRequest { user, lifetime_ms } = request.into_inner();
-    context.respond(context.create_key(&caller, &user, lifetime_ms).await)
+    context.respond(context.service.access().create_key(&caller, &user, lifetime_ms).await)
 }
 
 async fn revoke_key(
@@ -100,7 +105,7 @@ async fn revoke_key(
 ) -> Result<Response<v1::RevokeKeyResponse>, Status> {
     let caller = caller_of(&request)?;
     let v1::RevokeKeyRequest { user, id } = request.into_inner();
-    let revoked = context.revoke_key(&caller, &user, &id).await;
+    let revoked = context.service.access().revoke_key(&caller, &user, &id).await;
     context.respond(revoked.map(|()| v1::RevokeKeyResponse {}))
 }
 
@@ -110,8 +115,9 @@ async fn set_quota(
 ) -> Result<Response<v1::SetQuotaResponse>, Status> {
     let (caller, mask) = (caller_of(&request)?, quota_mask(&request));
     let quota = request.into_inner().quota.unwrap_or_default();
-    let set =
-        async { context.alter_quota(&caller, quota_change(quota, mask.as_deref())?, false).await };
+    let set = async {
+        context.service.quotas().alter(&caller, quota_change(quota, mask.as_deref())?, false).await
+    };
     context.respond(set.await.map(|()| v1::SetQuotaResponse {}))
 }
 
@@ -124,7 +130,7 @@ async fn set_client_quota(
     let set = async {
         let change = quota_change(quota.unwrap_or_default(), mask.as_deref())?;
         let change = AlterQuota { client_id: Some(client_id), ..change };
-        context.alter_quota(&caller, change, false).await
+        context.service.quotas().alter(&caller, change, false).await
     };
     context.respond(set.await.map(|()| v1::SetClientQuotaResponse {}))
 }
@@ -160,7 +166,7 @@ async fn list_quotas(
     context: ListenerContext,
     request: Request<v1::ListQuotasRequest>,
 ) -> Result<Response<v1::ListQuotasResponse>, Status> {
-    let quotas = context.quotas(&caller_of(&request)?);
+    let quotas = context.service.quotas().list(&caller_of(&request)?);
     context.respond(quotas.map(|quotas| v1::ListQuotasResponse { quotas: quotas.by_user() }))
 }
 
@@ -168,7 +174,8 @@ async fn list_client_quotas(
     context: ListenerContext,
     request: Request<v1::ListClientQuotasRequest>,
 ) -> Result<Response<v1::ListClientQuotasResponse>, Status> {
-    let quotas = context.quotas(&caller_of(&request)?).map(|quotas| quotas.by_client_id());
+    let quotas =
+        context.service.quotas().list(&caller_of(&request)?).map(|quotas| quotas.by_client_id());
     context.respond(quotas.map(|quotas| v1::ListClientQuotasResponse { quotas }))
 }
 
@@ -178,5 +185,5 @@ async fn explain(
 ) -> Result<Response<v1::ExplainResponse>, Status> {
     let caller = caller_of(&request)?;
     let v1::ExplainRequest { user, right } = request.into_inner();
-    context.respond(context.explain(&caller, &user, &right.unwrap_or_default()))
+    context.respond(context.service.access().explain(&caller, &user, &right.unwrap_or_default()))
 }

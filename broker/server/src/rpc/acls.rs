@@ -21,7 +21,7 @@ async fn list_acls(
     context: ListenerContext,
     request: Request<v1::ListAclsRequest>,
 ) -> Result<Response<v1::ListAclsResponse>, Status> {
-    let rules = context.list_acls(&caller_of(&request)?).await;
+    let rules = context.service.access().list_acls(&caller_of(&request)?).await;
     let acls = rules.map(|rules| rules.into_iter().map(to_acl).collect());
     context.respond(acls.map(|acls| v1::ListAclsResponse { acls }))
 }
@@ -31,7 +31,9 @@ async fn create_acls(
     request: Request<v1::CreateAclsRequest>,
 ) -> Result<Response<v1::CreateAclsResponse>, Status> {
     let caller = caller_of(&request)?;
-    let created = async { context.add_acls(&caller, to_rules(request.into_inner().acls)?).await };
+    let created = async {
+        context.service.access().add_acls(&caller, to_rules(request.into_inner().acls)?).await
+    };
     context.respond(created.await.map(|()| v1::CreateAclsResponse {}))
 }
 
@@ -40,8 +42,9 @@ async fn delete_acls(
     request: Request<v1::DeleteAclsRequest>,
 ) -> Result<Response<v1::DeleteAclsResponse>, Status> {
     let caller = caller_of(&request)?;
-    let deleted =
-        async { context.remove_acls(&caller, to_rules(request.into_inner().acls)?).await };
+    let deleted = async {
+        context.service.access().remove_acls(&caller, to_rules(request.into_inner().acls)?).await
+    };
     context.respond(deleted.await.map(|()| v1::DeleteAclsResponse {}))
 }
 
@@ -49,7 +52,8 @@ async fn check_acls(
     context: ListenerContext,
     request: Request<v1::CheckAclsRequest>,
 ) -> Result<Response<v1::CheckAclsResponse>, Status> {
-    let decisions = context.check_acls(&caller_of(&request)?, &request.get_ref().checks).await;
+    let decisions =
+        context.service.access().check_acls(&caller_of(&request)?, &request.get_ref().checks).await;
     let response = decisions.map(|decisions| {
         let decisions = decisions.into_iter().map(|decision| v1::AclDecision {
             allowed_by: decision.allowed_by.map(to_acl),
@@ -64,7 +68,7 @@ async fn flush_audit(
     context: ListenerContext,
     request: Request<v1::FlushAuditRequest>,
 ) -> Result<Response<v1::FlushAuditResponse>, Status> {
-    let flushed = context.flush_audit(&caller_of(&request)?).await;
+    let flushed = context.service.audit().flush(&caller_of(&request)?).await;
     context.respond(flushed.map(|()| v1::FlushAuditResponse {}))
 }
 

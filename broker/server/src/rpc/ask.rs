@@ -34,7 +34,7 @@ async fn ask(
     let caller = caller_of(&request)?;
     let ask_request = request.into_inner();
     let bytes = Some(ask_request.encoded_len() as u64);
-    let permit = context.shared().begin_ask(&caller, &ask_request.service, bytes).await;
+    let permit = context.service.requests().begin_ask(&caller, &ask_request.service, bytes).await;
     let permit = permit.map_err(|error| context.status(&error.into()))?;
     let reply = permit.ask(ask_request).await.map_err(|error| context.status(&error))?;
     Ok(Response::new(reply))
@@ -49,11 +49,11 @@ async fn ask_all(
     let v1::AskAllRequest { question: ask_request, answers_max } = request.into_inner();
     let ask_request = ask_request.unwrap_or_default();
     let bytes = Some(ask_request.encoded_len() as u64);
-    let permit = context.shared().begin_ask(&caller, &ask_request.service, bytes).await;
+    let permit = context.service.requests().begin_ask(&caller, &ask_request.service, bytes).await;
     let permit = permit.map_err(|error| context.status(&error.into()))?;
     let replies = permit.ask_all(ask_request, answers_max).await;
     let replies = replies.map_err(|error| context.status(&CallError::Local(error)))?;
-    let guard = context.metrics.stream_opened("answers");
+    let guard = context.service.metrics.stream_opened("answers");
     let replies = replies.map(move |message| {
         let _open = &guard;
         Ok(v1::AskAllResponse { message: Some(message) })
@@ -90,31 +90,31 @@ fn start(
     time_left: Option<Duration>,
 ) -> ResponseStream<v1::ServeResponse> {
     let (outbound, responses) = mpsc::channel(QUEUED_MAX);
-    let guard = context.metrics.stream_opened("serve");
-    let tasks = context.tasks.clone();
+    let guard = context.service.metrics.stream_opened("serve");
+    let tasks = context.service.tasks.clone();
     tasks.spawn(async move {
         let _guard = guard;
         let fail = |error: BrokerError| StreamEnd::Failed(context.status(&CallError::Local(error)));
         let end_reason = match register(&context, &caller, &mut inbound).await {
             Err(end_reason) => end_reason,
             Ok((mut session, registered)) => {
-                let mut stopping = context.watch_stopping();
+                let mut stopping = context.service.cluster().watch_stopping();
                 let end_reason = tokio::select! {
                     // The connection dropped the receiver, so the instance has disconnected.
                     () = outbound.closed() => StreamEnd::Closed,
                     () = expired(time_left) => {
                         StreamEnd::Failed(Status::deadline_exceeded("the stream's deadline has passed"))
                     }
-                    () = context.access_revoked(&caller) => StreamEnd::Failed(permissions_changed()),
+                    () = context.service.authorizer().access_revoked(&caller) => StreamEnd::Failed(permissions_changed()),
                     () = wait_until_set(&mut stopping) => {
                         fail(BrokerError::NotReady { why: "the node is shutting down".to_owned() })
                     }
-                    () = context.renew_lease_forever(&registered) => StreamEnd::Closed,
+                    () = context.service.requests().renew_lease_forever(&registered) => StreamEnd::Closed,
                     end_reason = run(&context, &mut session, registered.instance(), &mut inbound, &outbound) => end_reason,
                 };
                 // Stop routing requests to the instance before notifying the other nodes.
                 drop(session);
-                context.deregister_responder(&registered).await;
+                context.service.requests().deregister_responder(&registered).await;
                 end_reason
             }
         };
@@ -140,7 +140,7 @@ async fn register(
         }
         Ok(None) | Err(_) => return Err(StreamEnd::Closed),
     };
-    let registration = context.register_responder(caller, init).await;
+    let registration = context.service.requests().register_responder(caller, init).await;
     registration.map_err(|error| StreamEnd::Failed(context.status(&CallError::Local(error))))
 }
 
@@ -151,7 +151,8 @@ async fn run(
     inbound: &mut Streaming<v1::ServeRequest>,
     outbound: &Outbound,
 ) -> StreamEnd {
-    let (broker, instance) = (Some(context.broker_info()), Some(instance.clone()));
+    let (broker, instance) =
+        (Some(context.service.cluster().broker_info()), Some(instance.clone()));
     if send(outbound, ToInstance::Serving(v1::Serving { broker, instance })).await.is_err() {
         return StreamEnd::Closed;
     }

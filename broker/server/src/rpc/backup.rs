@@ -19,7 +19,7 @@ async fn pause_commits(
     request: Request<v1::PauseCommitsRequest>,
 ) -> Result<Response<v1::PauseCommitsResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.pause_commits(&caller, request.into_inner()).await)
+    context.respond(context.service.backup().pause_commits(&caller, request.into_inner()).await)
 }
 
 async fn resume_commits(
@@ -27,7 +27,7 @@ async fn resume_commits(
     request: Request<v1::ResumeCommitsRequest>,
 ) -> Result<Response<v1::ResumeCommitsResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.resume_commits(&caller, request.into_inner()).await)
+    context.respond(context.service.backup().resume_commits(&caller, request.into_inner()).await)
 }
 
 async fn partition_cut(
@@ -35,7 +35,7 @@ async fn partition_cut(
     request: Request<v1::GetPartitionCutRequest>,
 ) -> Result<Response<v1::GetPartitionCutResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.partition_cut(&caller, request.into_inner()).await)
+    context.respond(context.service.backup().partition_cut(&caller, request.into_inner()).await)
 }
 
 async fn check_capacity(
@@ -43,5 +43,5 @@ async fn check_capacity(
     request: Request<v1::CheckCapacityRequest>,
 ) -> Result<Response<v1::CheckCapacityResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.check_capacity(&caller, request.into_inner()).await)
+    context.respond(context.service.backup().check_capacity(&caller, request.into_inner()).await)
 }

@@ -30,14 +30,17 @@ async fn get_cluster(
     request: Request<v1::GetClusterRequest>,
 ) -> Result<Response<v1::GetClusterResponse>, Status> {
     let caller = caller_of(&request)?;
-    Ok(Response::new(context.cluster_summary(&caller, &|node| context.node_address(node))))
+    Ok(Response::new(
+        context.service.cluster().summary(&caller, &|node| context.node_address(node)),
+    ))
 }
 
 async fn get_health(
     context: ListenerContext,
     request: Request<v1::GetHealthRequest>,
 ) -> Result<Response<v1::GetHealthResponse>, Status> {
-    context.respond(context.health(&caller_of(&request)?).await.map(Into::into))
+    context
+        .respond(context.service.monitoring().health(&caller_of(&request)?).await.map(Into::into))
 }
 
 async fn check_health(
@@ -46,8 +49,8 @@ async fn check_health(
 ) -> Result<Response<v1::CheckHealthResponse>, Status> {
     let caller = caller_of(&request)?;
     let checked = match request.into_inner().without_node_id {
-        0 => context.health(&caller).await,
-        node => context.health_without(&caller, node).await,
+        0 => context.service.monitoring().health(&caller).await,
+        node => context.service.monitoring().health_without(&caller, node).await,
     };
     context.respond(checked.map(Into::into))
 }
@@ -57,7 +60,12 @@ async fn get_metadata(
     request: Request<v1::GetMetadataRequest>,
 ) -> Result<Response<v1::GetMetadataResponse>, Status> {
     let (caller, topics) = (caller_of(&request)?, &request.get_ref().topics);
-    context.respond(context.routing_metadata(&caller, topics, &|node| context.node_address(node)))
+    context.respond(
+        context
+            .service
+            .cluster()
+            .routing_metadata(&caller, topics, &|node| context.node_address(node)),
+    )
 }
 
 async fn watch_metadata(
@@ -68,11 +76,11 @@ async fn watch_metadata(
     let caller = caller_of(&request)?;
     let topics = request.into_inner().topics;
     let listener = context.clone();
-    let changes = context
-        .shared()
+    let cluster = context.service.cluster();
+    let changes = cluster
         .watch_routing_metadata(&caller, topics, move |node| listener.node_address(node))
         .map_err(|error| context.status(&error.into()))?;
-    let guard = context.metrics.stream_opened("metadata");
+    let guard = context.service.metrics.stream_opened("metadata");
     let changes = changes.map(move |metadata| {
         let _open = &guard;
         Ok(v1::WatchMetadataResponse { metadata: Some(metadata) })
@@ -85,7 +93,8 @@ async fn transfer_leadership(
     context: ListenerContext,
     request: Request<v1::TransferLeadershipRequest>,
 ) -> Result<Response<v1::TransferLeadershipResponse>, Status> {
-    let leader = context.transfer_leadership(&caller_of(&request)?, request.get_ref()).await;
+    let cluster = context.service.cluster();
+    let leader = cluster.transfer_leadership(&caller_of(&request)?, request.get_ref()).await;
     context.respond(leader.map(|leader| v1::TransferLeadershipResponse { leader }))
 }
 
@@ -93,7 +102,8 @@ async fn reassign_partition(
     context: ListenerContext,
     request: Request<v1::ReassignPartitionRequest>,
 ) -> Result<Response<v1::ReassignPartitionResponse>, Status> {
-    let result = context.reassign_partition(&caller_of(&request)?, request.into_inner()).await;
+    let cluster = context.service.cluster();
+    let result = cluster.reassign_partition(&caller_of(&request)?, request.into_inner()).await;
     context.respond(result.map(|()| v1::ReassignPartitionResponse {}))
 }
 
@@ -102,7 +112,7 @@ async fn add_node(
     request: Request<v1::AddNodeRequest>,
 ) -> Result<Response<v1::AddNodeResponse>, Status> {
     let node_id = request.get_ref().node_id;
-    let result = context.add_node(&caller_of(&request)?, node_id).await;
+    let result = context.service.cluster().add_node(&caller_of(&request)?, node_id).await;
     context.respond(result.map(|()| v1::AddNodeResponse { node_id }))
 }
 
@@ -110,7 +120,8 @@ async fn remove_node(
     context: ListenerContext,
     request: Request<v1::RemoveNodeRequest>,
 ) -> Result<Response<v1::RemoveNodeResponse>, Status> {
-    let result = context.remove_node(&caller_of(&request)?, request.get_ref().node_id).await;
+    let cluster = context.service.cluster();
+    let result = cluster.remove_node(&caller_of(&request)?, request.get_ref().node_id).await;
     context.respond(result.map(|()| v1::RemoveNodeResponse {}))
 }
 
@@ -118,14 +129,18 @@ async fn recover(
     context: ListenerContext,
     request: Request<v1::RecoverRequest>,
 ) -> Result<Response<v1::RecoverResponse>, Status> {
-    context.respond(context.recover(&caller_of(&request)?, request.into_inner()).await)
+    context.respond(
+        context.service.cluster().recover(&caller_of(&request)?, request.into_inner()).await,
+    )
 }
 
 async fn rebalance(
     context: ListenerContext,
     request: Request<v1::RebalanceRequest>,
 ) -> Result<Response<v1::RebalanceResponse>, Status> {
-    context.respond(context.rebalance(&caller_of(&request)?, request.get_ref().execute).await)
+    context.respond(
+        context.service.cluster().rebalance(&caller_of(&request)?, request.get_ref().execute).await,
+    )
 }
 
 async fn finalize_upgrade(
@@ -133,7 +148,7 @@ async fn finalize_upgrade(
     request: Request<v1::FinalizeUpgradeRequest>,
 ) -> Result<Response<v1::FinalizeUpgradeResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.finalize_upgrade(&caller, request.into_inner()).await)
+    context.respond(context.service.cluster().finalize_upgrade(&caller, request.into_inner()).await)
 }
 
 async fn set_factor(
@@ -141,5 +156,7 @@ async fn set_factor(
     request: Request<v1::SetReplicationFactorRequest>,
 ) -> Result<Response<v1::SetReplicationFactorResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.set_replication_factor(&caller, request.into_inner()).await)
+    context.respond(
+        context.service.cluster().set_replication_factor(&caller, request.into_inner()).await,
+    )
 }

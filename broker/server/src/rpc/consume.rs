@@ -35,7 +35,7 @@ async fn fetch(
 ) -> Result<Response<v1::FetchResponse>, Status> {
     let caller = caller_of(&request)?;
     let isolation = isolation_of(&context, &request)?;
-    let fetched = context.fetch(&caller, request.into_inner(), isolation).await;
+    let fetched = context.service.consume().fetch(&caller, request.into_inner(), isolation).await;
     let (response, memory) = fetched.map_err(|error| context.status(&error))?;
     Ok(response_memory::response(response, memory))
 }
@@ -56,7 +56,8 @@ async fn measure(
 ) -> Result<Response<v1::BacklogServiceMeasureResponse>, Status> {
     let caller = caller_of(&request)?;
     let isolation = isolation_of(&context, &request)?;
-    let backlogs = context.measure_topic(&caller, request.get_ref(), isolation).await;
+    let backlogs =
+        context.service.groups().measure_topic(&caller, request.get_ref(), isolation).await;
     context.respond(backlogs.map(|backlogs| v1::BacklogServiceMeasureResponse { backlogs }))
 }
 
@@ -65,7 +66,8 @@ async fn list_pending_offsets(
     request: Request<v1::ListPendingOffsetsRequest>,
 ) -> Result<Response<v1::ListPendingOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    let offsets = context.list_pending_offsets(&caller, &request.get_ref().group).await;
+    let offsets =
+        context.service.groups().list_pending_offsets(&caller, &request.get_ref().group).await;
     context.respond(offsets.map(|offsets| v1::ListPendingOffsetsResponse { offsets }))
 }
 
@@ -74,5 +76,5 @@ async fn find_epoch(
     request: Request<v1::FindEpochRequest>,
 ) -> Result<Response<v1::FindEpochResponse>, Status> {
     let caller = caller_of(&request)?;
-    listener.respond(listener.find_epoch(&caller, request.get_ref()).await)
+    listener.respond(listener.service.partitions().find_epoch(&caller, request.get_ref()).await)
 }

@@ -58,7 +58,7 @@ async fn list_configs(
     request: Request<v1::ShareGroupServiceListConfigsRequest>,
 ) -> Result<Response<v1::ShareGroupServiceListConfigsResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.list_group_configs(&caller, &request.get_ref().after))
+    context.respond(context.service.configs().list_group_configs(&caller, &request.get_ref().after))
 }
 
 async fn update_config(
@@ -66,7 +66,8 @@ async fn update_config(
     request: Request<v1::ShareGroupServiceUpdateConfigRequest>,
 ) -> Result<Response<v1::ShareGroupServiceUpdateConfigResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.update_group_config(&caller, request.into_inner()).await)
+    context
+        .respond(context.service.configs().update_group_config(&caller, request.into_inner()).await)
 }
 
 async fn list_with_coverage(
@@ -74,7 +75,7 @@ async fn list_with_coverage(
     caller: &Principal,
     kind: GroupKind,
 ) -> Result<Response<Vec<v1::GroupListing>>, Status> {
-    let listed = context.list_coordinated_groups(caller, kind).await;
+    let listed = context.service.groups().list_coordinated_groups(caller, kind).await;
     let (listed, coverage) = listed.map_err(|error| context.status(&error.into()))?;
     let mut response = Response::new(listed);
     let coverage = coverage.to_string().parse().expect("digits are a valid metadata value");
@@ -87,7 +88,7 @@ async fn describe(
     request: Request<v1::GroupServiceDescribeRequest>,
 ) -> Result<Response<v1::GroupServiceDescribeResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.describe_group(&caller, request.into_inner().group).await)
+    context.respond(context.service.groups().describe(&caller, request.into_inner().group).await)
 }
 
 async fn delete(
@@ -95,7 +96,7 @@ async fn delete(
     request: Request<v1::GroupServiceDeleteRequest>,
 ) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
     let caller = caller_of(&request)?;
-    let deleted = context.delete_group(&caller, &request.get_ref().group).await;
+    let deleted = context.service.groups().delete(&caller, &request.get_ref().group).await;
     context.respond(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
 }
 
@@ -104,7 +105,7 @@ async fn commit_offsets(
     request: Request<v1::CommitOffsetsRequest>,
 ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.commit_offsets(&caller, request.into_inner()).await)
+    context.respond(context.service.offsets().commit(&caller, request.into_inner()).await)
 }
 
 async fn fetch_offsets(
@@ -112,7 +113,7 @@ async fn fetch_offsets(
     request: Request<v1::FetchOffsetsRequest>,
 ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.fetch_offsets(&caller, &request.get_ref().group).await)
+    context.respond(context.service.offsets().fetch(&caller, &request.get_ref().group).await)
 }
 
 async fn reset_offsets(
@@ -120,5 +121,5 @@ async fn reset_offsets(
     request: Request<v1::ResetOffsetsRequest>,
 ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.reset_offsets(&caller, request.into_inner()).await)
+    context.respond(context.service.offsets().reset(&caller, request.into_inner()).await)
 }

@@ -57,7 +57,8 @@ async fn admit(
     let connection = connection
         .ok_or_else(|| BrokerError::Internal("the request has no connection information".into()))?;
     let call = method.map_or("unknown", |method| method.name);
-    let caller = context.authenticate_request(connection, authorization, call).await?;
+    let authentication = context.service.authentication();
+    let caller = authentication.authenticate_request(connection, authorization, call).await?;
     let sent_id = request.headers.get(client_id::HEADER).map(|it| client_id::decode(it.as_bytes()));
     let caller = caller.with_client_id(&sent_id.unwrap_or_default());
     // Unknown paths need authentication too, so that anonymous callers cannot probe for methods.
@@ -66,9 +67,9 @@ async fn admit(
         return Ok((caller, None));
     }
     let wait_max = (admission == Admission::Session).then_some(SESSION_WAIT_MAX);
-    context.throttle_request(&caller, wait_max).await?;
-    context.check_authenticated(&caller)?;
-    context.list_connection(&connection.listing, &caller, "gRPC");
+    context.service.quotas().throttle_request(&caller, wait_max).await?;
+    context.service.authorizer().check_authenticated(&caller)?;
+    context.service.monitoring().list_connection(&connection.listing, &caller, "gRPC");
     Ok((caller, responder::identify(context, &request.headers)?))
 }
 

@@ -21,26 +21,13 @@ pub(super) const FORWARDING_LISTENER: &str = "unix:";
 /// One listener's view of [`Service`]. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ListenerContext {
-    service: Arc<Service>,
+    pub(super) service: Arc<Service>,
     listener: Arc<str>,
-}
-
-impl std::ops::Deref for ListenerContext {
-    type Target = Service;
-
-    fn deref(&self) -> &Service {
-        &self.service
-    }
 }
 
 impl ListenerContext {
     pub(super) fn new(service: Arc<Service>, listener: &str) -> Self {
         Self { service, listener: Arc::from(listener) }
-    }
-
-    /// Returns the service, for tasks that outlive the call.
-    pub(super) fn shared(&self) -> &Arc<Service> {
-        &self.service
     }
 
     /// Returns a node's address on the listener of the same name, or else on its default listener.
@@ -58,7 +45,8 @@ impl ListenerContext {
 
     /// Like [`Self::node_address`], by id; `None` if the node or its address is unknown.
     pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
-        self.node_view(node).map(|node| self.node_address(&node)).filter(|text| !text.is_empty())
+        let cluster = self.service.cluster();
+        cluster.node_view(node).map(|node| self.node_address(&node)).filter(|text| !text.is_empty())
     }
 
     /// The status of a failed call.
@@ -77,11 +65,11 @@ impl ListenerContext {
     /// Completes when a watch must end: the node stops, the deadline passes, or the caller's
     /// credential is no longer valid.
     pub(super) async fn wait_for_watch_end(self, caller: Principal, deadline: Option<Duration>) {
-        let mut stopping = self.watch_stopping();
+        let mut stopping = self.service.cluster().watch_stopping();
         tokio::select! {
             () = wait_until_set(&mut stopping) => {}
             () = expired(deadline) => {}
-            () = self.access_revoked(&caller) => {}
+            () = self.service.authorizer().access_revoked(&caller) => {}
         }
     }
 

@@ -31,8 +31,8 @@ pub(super) fn serve(
     deadline: Option<Duration>,
 ) -> ResponseStream<v1::JoinResponse> {
     let (outbound, responses) = mpsc::channel(QUEUED_MAX);
-    let guard = context.metrics.stream_opened("group");
-    let tasks = context.tasks.clone();
+    let guard = context.service.metrics.stream_opened("group");
+    let tasks = context.service.tasks.clone();
     let error_sender = outbound.clone();
     tasks.spawn(async move {
         let _guard = guard;
@@ -43,7 +43,7 @@ pub(super) fn serve(
             () = expired(deadline) => {
                 StreamEnd::Failed(Status::deadline_exceeded("the stream's deadline has passed"))
             }
-            () = context.access_revoked(&caller) => {
+            () = context.service.authorizer().access_revoked(&caller) => {
                 StreamEnd::Failed(permissions_changed())
             }
             end_reason = run(&context, &caller, inbound, &outbound, &mut session) => end_reason,
@@ -86,12 +86,12 @@ async fn run<'a>(
         }
         Ok(None) | Err(_) => return StreamEnd::Closed,
     };
-    let session = match context.join_group(caller, init).await {
+    let session = match context.service.groups().join(caller, init).await {
         Ok(session) => joined.insert(session),
         Err(error) => return fail(error),
     };
     let joined = Response::Joined(v1::Joined {
-        broker: Some(context.broker_info()),
+        broker: Some(context.service.cluster().broker_info()),
         session_timeout_ms: millis(session.spec().session_timeout),
         progress_timeout_ms: millis(session.spec().progress_timeout),
     });

@@ -252,7 +252,7 @@ impl Servers {
         let context =
             ListenerContext::new(Arc::clone(&self.service), crate::config::DEFAULT_LISTENER);
         let node_bytes = Arc::clone(&self.limits.node_bytes);
-        let in_flight = Arc::new(context.forwarded_in_flight(node_bytes));
+        let in_flight = Arc::new(context.service.produce().forwarded_in_flight(node_bytes));
         let metrics = Arc::clone(&self.service.metrics);
         let closing = self.closing.clone();
         let mut calls = Calls::new(INTERNAL_MESSAGE_BYTES_MAX);

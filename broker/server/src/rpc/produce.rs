@@ -54,7 +54,7 @@ async fn produce_with(
             if request.timeout_ms == 0 { TIMEOUT_MS_DEFAULT } else { request.timeout_ms };
         request.timeout_ms = requested.min(time_left.max(1));
     }
-    context.respond(context.produce(&caller, &in_flight, request, required).await)
+    context.respond(context.service.produce().publish(&caller, &in_flight, request, required).await)
 }
 
 async fn claim_fence(
@@ -62,7 +62,7 @@ async fn claim_fence(
     request: Request<v1::ClaimFenceRequest>,
 ) -> Result<Response<v1::ClaimFenceResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.claim_fence(&caller, request.get_ref()).await)
+    context.respond(context.service.produce().claim_fence(&caller, request.get_ref()).await)
 }
 
 async fn produce_stream(

@@ -63,9 +63,9 @@ pub(super) fn serve(
     deadline: Option<Duration>,
 ) -> ResponseStream<v1::ProduceStreamResponse> {
     let (queue, queued) = mpsc::channel(QUEUED_MAX);
-    let guard = context.metrics.stream_opened("produce");
-    let tasks = context.tasks.clone();
-    let mut stopping = context.watch_stopping();
+    let guard = context.service.metrics.stream_opened("produce");
+    let tasks = context.service.tasks.clone();
+    let mut stopping = context.service.cluster().watch_stopping();
     let reader = Reader { context, caller, transaction, in_flight, queue };
     tasks.spawn(async move {
         tokio::select! {
@@ -74,7 +74,7 @@ pub(super) fn serve(
             () = expired(deadline) => {
                 reader.end(Status::deadline_exceeded("the stream's deadline has passed")).await;
             }
-            () = reader.context.access_revoked(&reader.caller) => {
+            () = reader.context.service.authorizer().access_revoked(&reader.caller) => {
                 reader.end(permissions_changed()).await;
             }
             () = reader.run(inbound, &mut stopping) => {}
@@ -150,13 +150,14 @@ impl Reader {
         let producer_id = match (init.idempotent, init.producer_id) {
             (false, _) => 0,
             (true, 0) => {
-                let allocated = self.context.allocate_producer_id(&self.caller).await;
+                let allocated =
+                    self.context.service.produce().allocate_producer_id(&self.caller).await;
                 allocated.map_err(|error| self.context.status(&error.into()))?
             }
             (true, known) => known,
         };
         let initialized = v1::ProduceInitialized {
-            broker: Some(self.context.broker_info()),
+            broker: Some(self.context.service.cluster().broker_info()),
             producer_id,
             producer_epoch: 0,
             batch_bytes_max: u32::try_from(highwater_proto::batch::BATCH_BYTES_MAX)
@@ -175,7 +176,8 @@ impl Reader {
         let mut publish_cache = PublishCache::default();
         let mut next = next_batch(inbound).await;
         while let Some((batch, conditions)) = next? {
-            let throttle = self.context.throttle_publish(caller, batch.batch.len() as u64).await;
+            let quotas = self.context.service.quotas();
+            let throttle = quotas.throttle_publish(caller, batch.batch.len() as u64).await;
             let throttle = throttle.map_err(|_| permissions_changed())?;
             let result = self.enqueue_batch(batch, conditions, throttle, &mut publish_cache).await;
             let arrived = next_batch(inbound).now_or_never();
@@ -210,6 +212,8 @@ impl Reader {
             (None, None) => Ok(AppendMode::Plain),
             (None, Some(conditions)) => Ok(AppendMode::Conditional(conditions)),
             (Some(name), None) => context
+                .service
+                .transactions()
                 .permit_transactional_write(caller, name, Enlist::Add)
                 .map(AppendMode::Transactional),
             (Some(_), Some(_)) => Err(BrokerError::InvalidArgument {
@@ -220,7 +224,8 @@ impl Reader {
         let enqueued = match mode {
             Ok(mode) => {
                 let origin = BatchOrigin::Native;
-                context.append(caller, publish_cache, in_flight, batch, origin, mode).await
+                let produce = context.service.produce();
+                produce.append(caller, publish_cache, in_flight, batch, origin, mode).await
             }
             Err(error) => Err(error),
         };
@@ -228,7 +233,8 @@ impl Reader {
         let response = async move {
             let outcome = match enqueued {
                 Ok(enqueued) => {
-                    context.wait_for_append(enqueued, request_id, topic, partition).await
+                    let produce = context.service.produce();
+                    produce.wait_for_append(enqueued, request_id, topic, partition).await
                 }
                 Err(error) => Err(error),
             };
@@ -295,7 +301,7 @@ fn throttled_ms(throttle: Throttle) -> u32 {
 }
 
 fn failure(context: &ListenerContext, request_id: u64, error: &BrokerError) -> Response {
-    context.metrics.produce_failed(error.reason());
+    context.service.metrics.produce_failed(error.reason());
     Response::Failure(v1::ProduceFailure { request_id, error: Some(context.detail(error)) })
 }
 

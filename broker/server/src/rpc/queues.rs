@@ -8,6 +8,7 @@ use super::calls::Calls;
 use super::listener_context::ListenerContext;
 use super::methods::Admission;
 use super::{caller_of, connection_of, response_memory, work};
+use crate::service::QueueService;
 
 /// Registers a method whose handler only passes the caller and the request to the service.
 macro_rules! forward {
@@ -17,24 +18,23 @@ macro_rules! forward {
             $context,
             |context: ListenerContext, request| async move {
                 let caller = caller_of(&request)?;
-                context.respond($handler(&context, &caller, request.into_inner()).await)
+                let queues = context.service.queues();
+                context.respond($handler(queues, &caller, request.into_inner()).await)
             },
         )
     };
 }
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    use crate::service::Service;
-
-    forward!(calls, context, "Create", Service::create_queue);
-    forward!(calls, context, "Get", Service::get_queue);
-    forward!(calls, context, "List", Service::list_queues);
-    forward!(calls, context, "Update", Service::update_queue);
-    forward!(calls, context, "Delete", Service::delete_queue);
-    forward!(calls, context, "ListStuck", Service::list_stuck_messages);
-    forward!(calls, context, "Seek", Service::seek_queue);
-    forward!(calls, context, "Retry", Service::retry_messages);
-    forward!(calls, context, "Skip", Service::skip_messages);
+    forward!(calls, context, "Create", QueueService::create);
+    forward!(calls, context, "Get", QueueService::get);
+    forward!(calls, context, "List", QueueService::list);
+    forward!(calls, context, "Update", QueueService::update);
+    forward!(calls, context, "Delete", QueueService::delete);
+    forward!(calls, context, "ListStuck", QueueService::list_stuck);
+    forward!(calls, context, "Seek", QueueService::seek);
+    forward!(calls, context, "Retry", QueueService::retry);
+    forward!(calls, context, "Skip", QueueService::skip);
     calls.unary("/highwater.v1.QueueService/Redrive", context, redrive);
     calls.unary("/highwater.v1.DeadLetterService/Process", context, process_letters);
     calls.unary("/highwater.v1.QueueService/Receive", context, receive);
@@ -50,7 +50,7 @@ async fn receive(
     request: Request<v1::QueueServiceReceiveRequest>,
 ) -> Result<Response<v1::QueueServiceReceiveResponse>, Status> {
     let caller = caller_of(&request)?;
-    let received = context.receive_messages(&caller, request.into_inner()).await;
+    let received = context.service.queues().receive(&caller, request.into_inner()).await;
     let (response, memory) = received.map_err(|error| context.status(&error))?;
     Ok(response_memory::response(response, memory))
 }
@@ -60,7 +60,7 @@ async fn acknowledge(
     request: Request<v1::QueueServiceAcknowledgeRequest>,
 ) -> Result<Response<v1::QueueServiceAcknowledgeResponse>, Status> {
     let caller = caller_of(&request)?;
-    let failures = context.acknowledge_messages(&caller, request.into_inner()).await;
+    let failures = context.service.queues().acknowledge(&caller, request.into_inner()).await;
     let failures = failures.map(|failures| work::to_wire(&context, failures));
     context.respond(failures.map(|failures| v1::QueueServiceAcknowledgeResponse { failures }))
 }
@@ -70,7 +70,13 @@ async fn redrive(
     request: Request<v1::QueueServiceRedriveRequest>,
 ) -> Result<Response<v1::QueueServiceRedriveResponse>, Status> {
     let (caller, in_flight) = (caller_of(&request)?, connection_of(&request)?.in_flight);
-    context.respond(context.redrive_queue(&caller, &in_flight, request.into_inner()).await)
+    context.respond(
+        context
+            .service
+            .dead_letters()
+            .redrive_queue(&caller, &in_flight, request.into_inner())
+            .await,
+    )
 }
 
 async fn process_letters(
@@ -78,5 +84,7 @@ async fn process_letters(
     request: Request<v1::DeadLetterServiceProcessRequest>,
 ) -> Result<Response<v1::DeadLetterServiceProcessResponse>, Status> {
     let (caller, in_flight) = (caller_of(&request)?, connection_of(&request)?.in_flight);
-    context.respond(context.process_dead_letters(&caller, &in_flight, request.into_inner()).await)
+    context.respond(
+        context.service.dead_letters().process(&caller, &in_flight, request.into_inner()).await,
+    )
 }

@@ -23,7 +23,7 @@ async fn register(
 ) -> Result<Response<v1::RegistryServiceRegisterResponse>, Status> {
     let caller = caller_of(&request)?;
     let instance = request.into_inner().instance.unwrap_or_default();
-    let registered = context.register_instance(&caller, instance).await;
+    let registered = context.service.requests().register_instance(&caller, instance).await;
     context.respond(
         registered.map(|instance| v1::RegistryServiceRegisterResponse { instance: Some(instance) }),
     )
@@ -33,7 +33,9 @@ async fn renew(
     context: ListenerContext,
     request: Request<v1::RegistryServiceRenewRequest>,
 ) -> Result<Response<v1::RegistryServiceRenewResponse>, Status> {
-    context.respond(context.renew_instance(&caller_of(&request)?, request.get_ref()).await)
+    context.respond(
+        context.service.requests().renew_instance(&caller_of(&request)?, request.get_ref()).await,
+    )
 }
 
 async fn deregister(
@@ -42,7 +44,7 @@ async fn deregister(
 ) -> Result<Response<v1::RegistryServiceDeregisterResponse>, Status> {
     let caller = caller_of(&request)?;
     let v1::RegistryServiceDeregisterRequest { service, id } = request.into_inner();
-    let result = context.deregister_instance(&caller, service, id).await;
+    let result = context.service.requests().deregister_instance(&caller, service, id).await;
     let result = result.map(|()| v1::RegistryServiceDeregisterResponse {});
     context.respond(result)
 }
@@ -51,7 +53,8 @@ async fn list(
     context: ListenerContext,
     request: Request<v1::RegistryServiceListRequest>,
 ) -> Result<Response<v1::RegistryServiceListResponse>, Status> {
-    let listed = context.list_instances(&caller_of(&request)?, &request.get_ref().service);
+    let requests = context.service.requests();
+    let listed = requests.list_instances(&caller_of(&request)?, &request.get_ref().service);
     context.respond(listed)
 }
 
@@ -62,9 +65,11 @@ async fn watch(
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
     let service = request.into_inner().service;
-    let changes =
-        context.watch_instances(&caller, service).map_err(|error| context.status(&error.into()))?;
-    let guard = context.metrics.stream_opened("registry");
+    let requests = context.service.requests();
+    let changes = requests
+        .watch_instances(&caller, service)
+        .map_err(|error| context.status(&error.into()))?;
+    let guard = context.service.metrics.stream_opened("registry");
     let ended = context.clone().wait_for_watch_end(caller, time_left);
     let changes = changes.map(move |message| {
         let _open = &guard;

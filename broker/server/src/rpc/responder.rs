@@ -13,11 +13,11 @@ pub(super) fn identify(
     request: &HeaderMap,
 ) -> Result<Option<HeaderValue>, BrokerError> {
     let Some(expected) = request.get(EXPECTED_CLUSTER_HEADER) else { return Ok(None) };
-    let cluster = context.cluster_id();
+    let cluster = context.service.cluster().cluster_id();
     if expected != ANY_CLUSTER && expected != cluster.as_str() {
         let why = "the broker at this advertised address is not a member of the client's cluster; \
                    check listen.advertise";
         return Err(BrokerError::NotReady { why: why.into() });
     }
-    Ok(HeaderValue::try_from(responder::encode(context.node_id(), &cluster)).ok())
+    Ok(HeaderValue::try_from(responder::encode(context.service.cluster().node_id(), &cluster)).ok())
 }

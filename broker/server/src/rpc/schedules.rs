@@ -20,7 +20,8 @@ async fn create(
     request: Request<v1::ScheduleServiceCreateRequest>,
 ) -> Result<Response<v1::ScheduleServiceCreateResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    context.respond(context.create_schedules(&caller, request.into_inner(), timeout).await)
+    context
+        .respond(context.service.schedules().create(&caller, request.into_inner(), timeout).await)
 }
 
 async fn cancel(
@@ -28,7 +29,8 @@ async fn cancel(
     request: Request<v1::ScheduleServiceCancelRequest>,
 ) -> Result<Response<v1::ScheduleServiceCancelResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    let cancelled = context.cancel_schedule(&caller, request.into_inner(), timeout).await;
+    let cancelled =
+        context.service.schedules().cancel(&caller, request.into_inner(), timeout).await;
     context.respond(cancelled.map(|it| v1::ScheduleServiceCancelResponse { schedule: Some(it) }))
 }
 
@@ -37,7 +39,9 @@ async fn list(
     request: Request<v1::ScheduleServiceListRequest>,
 ) -> Result<Response<v1::ScheduleServiceListResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    context.respond(context.list_schedules(&caller, request.into_inner(), None, timeout).await)
+    context.respond(
+        context.service.schedules().list(&caller, request.into_inner(), None, timeout).await,
+    )
 }
 
 async fn list_of_user(
@@ -46,7 +50,7 @@ async fn list_of_user(
 ) -> Result<Response<v1::UserScheduleServiceListResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
     let v1::UserScheduleServiceListRequest { user, filter } = request.into_inner();
-    let page =
-        context.list_schedules(&caller, filter.unwrap_or_default(), Some(&user), timeout).await;
+    let schedules = context.service.schedules();
+    let page = schedules.list(&caller, filter.unwrap_or_default(), Some(&user), timeout).await;
     context.respond(page.map(|page| v1::UserScheduleServiceListResponse { page: Some(page) }))
 }

@@ -6,32 +6,34 @@ use tonic::Request;
 use super::caller_of;
 use super::calls::Calls;
 use super::listener_context::ListenerContext;
+use crate::service::SchemaService;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     macro_rules! forward {
-        ($($name:literal => $method:ident,)*) => {$(
+        ($($name:literal => $method:path,)*) => {$(
             calls.unary(
                 concat!("/highwater.v1.", $name),
                 context,
                 |context: ListenerContext, request: Request<_>| async move {
                     let caller = caller_of(&request)?;
-                    context.respond(context.$method(&caller, request.into_inner()).await)
+                    let schemas = context.service.schemas();
+                    context.respond($method(schemas, &caller, request.into_inner()).await)
                 },
             );
         )*};
     }
     forward! {
-        "SchemaService/Register" => register_schema,
-        "SchemaService/Lookup" => lookup_schema,
-        "SchemaService/Check" => check_schema,
-        "SchemaService/GetSchema" => get_schema,
-        "SchemaService/GetVersion" => get_schema_version,
-        "SchemaService/ListSubjects" => list_subjects,
-        "SchemaService/ListVersions" => list_schema_versions,
-        "SchemaService/Delete" => delete_schema,
-        "SchemaService/GetSettings" => get_schema_settings,
-        "SchemaService/UpdateSettings" => update_schema_settings,
-        "SchemaIdService/List" => list_schema_ids,
-        "SchemaIdService/Reserve" => reserve_schema_ids,
+        "SchemaService/Register" => SchemaService::register,
+        "SchemaService/Lookup" => SchemaService::lookup,
+        "SchemaService/Check" => SchemaService::check,
+        "SchemaService/GetSchema" => SchemaService::get,
+        "SchemaService/GetVersion" => SchemaService::get_version,
+        "SchemaService/ListSubjects" => SchemaService::list_subjects,
+        "SchemaService/ListVersions" => SchemaService::list_versions,
+        "SchemaService/Delete" => SchemaService::delete,
+        "SchemaService/GetSettings" => SchemaService::get_settings,
+        "SchemaService/UpdateSettings" => SchemaService::update_settings,
+        "SchemaIdService/List" => SchemaService::list_ids,
+        "SchemaIdService/Reserve" => SchemaService::reserve_ids,
     }
 }

@@ -33,8 +33,8 @@ pub(super) fn serve(
     deadline: Option<Duration>,
 ) -> tonic::Response<ResponseStream<v1::SubscribeResponse>> {
     let (outbound, responses) = mpsc::channel(QUEUED_MAX);
-    let guard = context.metrics.stream_opened("subscribe");
-    let tasks = context.tasks.clone();
+    let guard = context.service.metrics.stream_opened("subscribe");
+    let tasks = context.service.tasks.clone();
     let client = Client { context, outbound };
     tasks.spawn(async move {
         let _guard = guard;
@@ -44,7 +44,9 @@ pub(super) fn serve(
             () = expired(deadline) => Err(StreamEnd::Failed(Status::deadline_exceeded(
                 "the stream's deadline has passed",
             ))),
-            () = client.context.access_revoked(&caller) => Err(StreamEnd::Failed(permissions_changed())),
+            () = client.context.service.authorizer().access_revoked(&caller) => {
+                Err(StreamEnd::Failed(permissions_changed()))
+            }
             end_reason = client.run(caller.clone(), isolation, inbound) => end_reason,
         };
         if let Err(StreamEnd::Failed(status)) = end_reason {
@@ -89,13 +91,13 @@ impl Client {
             }
             None => return Err(StreamEnd::Closed),
         };
-        let (service, context) = (Arc::clone(self.context.shared()), self.context.clone());
+        let (service, context) = (Arc::clone(self.context.service.consume()), self.context.clone());
         let can_reach = Box::new(move |node| context.address_of(node).is_some());
         let caller = with_client_info(caller, init.client.as_ref());
         let mut subscription = Subscription::new(service, caller, &init, isolation, can_reach)
             .map_err(|error| self.status(error))?;
         self.assign(&mut subscription, init.partitions).await?;
-        let mut stopping = self.context.watch_stopping();
+        let mut stopping = self.context.service.cluster().watch_stopping();
         let mut is_inbound_open = true;
         let mut next = NextAction::Continue;
         while next == NextAction::Continue {
@@ -174,7 +176,7 @@ impl Client {
     fn message(&self, event: Event) -> Response {
         match event {
             Event::Assigned(assigned) => {
-                let broker = Some(self.context.broker_info());
+                let broker = Some(self.context.service.cluster().broker_info());
                 Response::Assigned(v1::Assigned { broker, ..assigned })
             }
             Event::Batch(batch, _) => Response::Batch(batch),

@@ -27,7 +27,8 @@ async fn create(
     context: ListenerContext,
     request: Request<v1::TopicServiceCreateRequest>,
 ) -> Result<Response<v1::TopicServiceCreateResponse>, Status> {
-    let created = context.create_topic(&caller_of(&request)?, request.into_inner()).await;
+    let created =
+        context.service.topics().create(&caller_of(&request)?, request.into_inner()).await;
     context.respond(created.map(|topic| v1::TopicServiceCreateResponse { topic: Some(topic) }))
 }
 
@@ -35,7 +36,8 @@ async fn update(
     context: ListenerContext,
     request: Request<v1::TopicServiceUpdateRequest>,
 ) -> Result<Response<v1::TopicServiceUpdateResponse>, Status> {
-    let updated = context.update_topic(&caller_of(&request)?, request.into_inner()).await;
+    let updated =
+        context.service.topics().update(&caller_of(&request)?, request.into_inner()).await;
     context.respond(updated.map(|topic| v1::TopicServiceUpdateResponse { topic: Some(topic) }))
 }
 
@@ -43,7 +45,8 @@ async fn get(
     context: ListenerContext,
     request: Request<v1::TopicServiceGetRequest>,
 ) -> Result<Response<v1::TopicServiceGetResponse>, Status> {
-    let topic = context.get_topic(&caller_of(&request)?, &request.get_ref().name).await;
+    let partitions = context.service.partitions();
+    let topic = partitions.get_topic(&caller_of(&request)?, &request.get_ref().name).await;
     context.respond(topic.map(|topic| v1::TopicServiceGetResponse { topic: Some(topic) }))
 }
 
@@ -51,7 +54,8 @@ async fn list(
     context: ListenerContext,
     request: Request<v1::TopicServiceListRequest>,
 ) -> Result<Response<v1::TopicServiceListResponse>, Status> {
-    let topics = context.list_topics(&caller_of(&request)?, request.get_ref().include_internal);
+    let topics =
+        context.service.topics().list(&caller_of(&request)?, request.get_ref().include_internal);
     context.respond(topics.map(|topics| v1::TopicServiceListResponse { topics }))
 }
 
@@ -59,7 +63,8 @@ async fn delete(
     context: ListenerContext,
     request: Request<v1::TopicServiceDeleteRequest>,
 ) -> Result<Response<v1::TopicServiceDeleteResponse>, Status> {
-    let deleted = context.delete_topic(&caller_of(&request)?, &request.get_ref().name).await;
+    let deleted =
+        context.service.topics().delete(&caller_of(&request)?, &request.get_ref().name).await;
     context.respond(deleted.map(|id| v1::TopicServiceDeleteResponse { id }))
 }
 
@@ -67,7 +72,7 @@ async fn trim(
     context: ListenerContext,
     request: Request<v1::TopicServiceTrimRequest>,
 ) -> Result<Response<v1::TopicServiceTrimResponse>, Status> {
-    context.respond(context.trim(&caller_of(&request)?, request.get_ref()).await)
+    context.respond(context.service.topics().trim(&caller_of(&request)?, request.get_ref()).await)
 }
 
 async fn restore(
@@ -75,7 +80,13 @@ async fn restore(
     request: Request<v1::TopicServiceRestoreRequest>,
 ) -> Result<Response<v1::TopicServiceRestoreResponse>, Status> {
     let Connection { in_flight, .. } = connection_of(&request)?;
-    context.respond(context.restore(&caller_of(&request)?, &in_flight, request.get_ref()).await)
+    context.respond(
+        context
+            .service
+            .produce()
+            .restore(&caller_of(&request)?, &in_flight, request.get_ref())
+            .await,
+    )
 }
 
 async fn plan(
@@ -88,7 +99,7 @@ async fn plan(
         why: "must be a creation or an update".to_owned(),
     });
     let planned = match change {
-        Ok(change) => context.plan_topic(&caller, change).await,
+        Ok(change) => context.service.topics().plan(&caller, change).await,
         Err(error) => Err(error),
     };
     let (topic, deletion) = planned.map_err(|error| context.status(&error.into()))?;

@@ -20,7 +20,8 @@ async fn begin(
     request: Request<v1::TransactionServiceBeginRequest>,
 ) -> Result<Response<v1::TransactionServiceBeginResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    context.respond(context.begin_transaction(&caller, request.into_inner(), timeout).await)
+    context
+        .respond(context.service.transactions().begin(&caller, request.into_inner(), timeout).await)
 }
 
 async fn commit(
@@ -28,7 +29,9 @@ async fn commit(
     request: Request<v1::TransactionServiceCommitRequest>,
 ) -> Result<Response<v1::TransactionServiceCommitResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    context.respond(context.commit_transaction(&caller, request.into_inner(), timeout).await)
+    context.respond(
+        context.service.transactions().commit(&caller, request.into_inner(), timeout).await,
+    )
 }
 
 async fn abort(
@@ -36,7 +39,8 @@ async fn abort(
     request: Request<v1::TransactionServiceAbortRequest>,
 ) -> Result<Response<v1::TransactionServiceAbortResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    context.respond(context.abort_transaction(&caller, request.into_inner(), timeout).await)
+    context
+        .respond(context.service.transactions().abort(&caller, request.into_inner(), timeout).await)
 }
 
 async fn describe(
@@ -44,7 +48,8 @@ async fn describe(
     request: Request<v1::TransactionServiceDescribeRequest>,
 ) -> Result<Response<v1::TransactionServiceDescribeResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    let described = context.describe_transaction(&caller, &request.get_ref().name, timeout).await;
+    let described =
+        context.service.transactions().describe(&caller, &request.get_ref().name, timeout).await;
     context.respond(
         described.map(|it| v1::TransactionServiceDescribeResponse { transaction: Some(it) }),
     )
@@ -55,5 +60,6 @@ async fn list(
     request: Request<v1::TransactionServiceListRequest>,
 ) -> Result<Response<v1::TransactionServiceListResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    context.respond(context.list_transactions(&caller, request.into_inner(), timeout).await)
+    context
+        .respond(context.service.transactions().list(&caller, request.into_inner(), timeout).await)
 }

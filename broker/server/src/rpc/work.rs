@@ -30,14 +30,14 @@ pub(super) async fn serve(
 ) -> Result<tonic::Response<ResponseStream<v1::WorkResponse>>, Status> {
     let (caller, time_left) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
     let (outbound, responses) = mpsc::channel(QUEUED_MAX);
-    let guard = context.metrics.stream_opened("work");
-    let tasks = context.tasks.clone();
+    let guard = context.service.metrics.stream_opened("work");
+    let tasks = context.service.tasks.clone();
     let silence = request.extensions().get::<SilenceTimer>().cloned().unwrap_or_default();
-    silence.start(&context.clock);
+    silence.start(&context.service.clock);
     let client = Client { context, outbound };
     tasks.spawn(async move {
         let _guard = guard;
-        let mut stopping = client.context.watch_stopping();
+        let mut stopping = client.context.service.cluster().watch_stopping();
         let work = async {
             let mut session = None;
             let outcome = tokio::select! {
@@ -56,7 +56,7 @@ pub(super) async fn serve(
             () = expired(time_left) => {
                 Err(Status::deadline_exceeded("the stream's deadline has passed"))
             }
-            () = client.context.access_revoked(&caller) => Err(permissions_changed()),
+            () = client.context.service.authorizer().access_revoked(&caller) => Err(permissions_changed()),
             () = wait_until_set(&mut stopping) => {
                 Err(client.status(BrokerError::NotReady { why: "the node is stopping".into() }))
             }
@@ -101,7 +101,8 @@ impl Client {
             None => return Ok(()),
         };
         let caller = with_client_info(caller, open.client.as_ref());
-        let session = Arc::clone(self.context.shared()).open_work_session(caller, &open).await;
+        let session =
+            Arc::clone(self.context.service.queues()).open_work_session(caller, &open).await;
         let session = slot.insert(session.map_err(|error| self.status(error))?);
         loop {
             self.send_events(session).await?;

@@ -69,6 +69,27 @@ impl CallError {
     }
 }
 
+/// Why a request with records failed.
+#[derive(Debug)]
+pub(crate) struct PublishError {
+    /// The position in the request of the record that was rejected, if one is the cause. Nothing
+    /// was written in that case.
+    pub(crate) index: Option<usize>,
+    pub(crate) error: CallError,
+}
+
+impl From<CallError> for PublishError {
+    fn from(error: CallError) -> Self {
+        Self { index: None, error }
+    }
+}
+
+impl From<BrokerError> for PublishError {
+    fn from(error: BrokerError) -> Self {
+        CallError::from(error).into()
+    }
+}
+
 /// Converts the error of a forwarded request that is safe to retry.
 pub(crate) fn from_peer(error: PeerError) -> CallError {
     match error {
@@ -140,4 +161,9 @@ pub(crate) fn error_details(
 /// limit on the number of resources does not.
 pub(crate) fn is_transient_error(error: &BrokerError) -> bool {
     error.is_retriable() && CapacityLimit::from_error(error).is_none()
+}
+
+/// Returns the error for a request's invalid `field`.
+pub(super) fn invalid(field: &str, why: impl Into<String>) -> BrokerError {
+    BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() }
 }

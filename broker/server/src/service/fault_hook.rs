@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::Service;
 use crate::error::{BrokerError, TransactionErrorKind};
 
 /// An operation that a [`FaultHook`] can fail.
@@ -29,11 +28,20 @@ pub const AFTER_TRANSACTION_COMMIT: &str = "__transactions/committed";
 /// receives that error instead.
 pub type FaultHook = Arc<dyn Fn(FaultPoint, &str) -> Result<(), BrokerError> + Send + Sync>;
 
-impl Service {
+/// A broker's hook, which only tests install.
+#[derive(Clone)]
+pub(super) struct Faults(pub(super) Option<FaultHook>);
+
+impl Faults {
+    /// Runs the hook.
+    pub(super) fn check(&self, point: FaultPoint, topic: &str) -> Result<(), BrokerError> {
+        self.0.as_ref().map_or(Ok(()), |hook| hook(point, topic))
+    }
+
     /// Runs the hook before a transaction commits. Returns the injected error inside `Ok` if the
     /// transaction must be aborted instead.
     pub(super) fn injected_abort(&self) -> Result<Option<BrokerError>, BrokerError> {
-        match self.check_fault(FaultPoint::Commit, BEFORE_TRANSACTION_COMMIT) {
+        match self.check(FaultPoint::Commit, BEFORE_TRANSACTION_COMMIT) {
             Err(error @ BrokerError::Transaction { kind: TransactionErrorKind::Aborted, .. }) => {
                 Ok(Some(error))
             }

@@ -4,6 +4,9 @@
 //! Each protocol translates its requests into these calls, and the results back. The calls use the
 //! `highwater.v1` messages as plain data, which avoids a parallel set of types. Frames, status
 //! codes and sockets belong to the protocols.
+//!
+//! Each folder is an area with one type, which holds its own state and the handles that it uses.
+//! An area calls only those that `wiring.rs` builds before it, and all share one authorizer.
 
 mod access;
 mod audit;
@@ -18,6 +21,7 @@ mod dead_letters;
 pub(crate) mod error;
 mod fault_hook;
 mod groups;
+mod invalidation;
 mod isolation;
 mod monitoring;
 mod offsets;
@@ -27,99 +31,114 @@ mod produce;
 mod queues;
 mod quotas;
 mod requests;
+mod round_robin;
 mod schedules;
 mod schemas;
 mod share;
+mod share_queues;
 mod topics;
 mod transactions;
+mod wiring;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use highwater_proto::v1;
 use tokio::sync::watch;
 
+use self::access::AccessService;
 pub(crate) use self::access::permissions::check_rule;
 pub(crate) use self::access::users::INVALID_CREDENTIAL;
+use self::audit::AuditWriter;
+use self::authentication::Authenticator;
 pub(crate) use self::authentication::credentials::TLS_REQUIRED;
-use self::authentication::passwords::Passwords;
 pub(crate) use self::authentication::provider::Provider;
 pub(crate) use self::authentication::sessions::NewSession;
+use self::authorizer::Authorizer;
 pub(crate) use self::authorizer::actions::Action;
-use self::authorizer::audit_queue::AuditQueue;
 pub(crate) use self::authorizer::checks::PublishCache;
 pub(crate) use self::authorizer::topics::KAFKA_CALL;
+use self::backup::BackupService;
+use self::cluster::ClusterService;
 pub(crate) use self::cluster::features::{FeatureUpdateError, Features};
 pub(crate) use self::cluster::leadership::Election;
 pub(crate) use self::cluster::reassignments::{MovingTopic, Reassignment};
 pub(crate) use self::cluster::visible::VisibleCluster;
+use self::configs::ConfigService;
 pub(crate) use self::configs::{ConfigChange, ConfigKind, ConfigResource, ListChange, RateSetting};
+use self::consume::ConsumeService;
 pub(crate) use self::consume::decode::memory_bytes;
 pub(crate) use self::consume::poll::{FetchTarget, PollBounds, PollMode, PolledPartition};
 pub(crate) use self::consume::subscription;
+use self::cursors::CursorService;
 pub(crate) use self::cursors::cursor::{
     CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice,
 };
 pub(crate) use self::cursors::scan::{Page, PageBounds, ScanDirection};
 pub(crate) use self::cursors::tail::Tail;
+use self::dead_letters::DeadLetterService;
 pub(crate) use self::dead_letters::{LetterCounts, ReturnedLetters, add_letter_outcome};
-pub(crate) use self::error::{CallError, error_details, is_transient_error};
+pub(crate) use self::error::{CallError, PublishError, error_details, is_transient_error};
 pub use self::fault_hook::{
     AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, FaultHook, FaultPoint,
 };
+use self::groups::GroupService;
 pub(crate) use self::groups::everywhere::{GatheredResults, GroupKind};
 pub(crate) use self::groups::kafka_members::{HeartbeatError, JoinError};
-use self::groups::lag::LagCache;
 pub(crate) use self::groups::progress::{Backlog, Lag, Progress, Rate, Total};
 pub(crate) use self::groups::reports::{ConsumptionState, GroupReport, PartitionReport};
 pub(crate) use self::groups::session::GroupSession;
 pub(crate) use self::isolation::Isolation;
+use self::monitoring::MonitoringService;
 pub(crate) use self::monitoring::health::{Health, Severity};
 pub(crate) use self::monitoring::outages::DeadNode;
-use self::monitoring::statistics::Monitor;
 pub(crate) use self::monitoring::statistics::{
     ClientStatistics, GroupStatistics, NodeStatistics, SAMPLE_INTERVAL, Statistics, Throughput,
     TopicOrder,
 };
+use self::offsets::OffsetService;
 pub(crate) use self::offsets::kafka::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 pub(crate) use self::ordered::OrderedLanes;
+use self::partitions::PartitionService;
 pub(crate) use self::partitions::describe::{DescribeFor, offset_range, replication_factor};
 pub(crate) use self::partitions::epochs::EpochQuery;
 pub(crate) use self::partitions::positions::{FoundOffset, OffsetQuery};
 pub(crate) use self::partitions::topic_lookup::TopicIdError;
-use self::partitions::topic_lookup::TopicNames;
+use self::produce::ProduceService;
 pub(crate) use self::produce::append::{
-    AppendMode, BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT, produce_timeout,
+    AppendMode, BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT, TransactionPermit, produce_timeout,
 };
 pub(crate) use self::produce::conditions::RequestConditions;
-pub(crate) use self::produce::partitioning::PublishError;
 pub(crate) use self::produce::publish::{PublishPermit, Published};
 pub(crate) use self::queues::{
-    SettleFailure, WorkEvent, WorkSession, check_settle_delay, summarize as summarize_queue,
+    QueueService, SettleFailure, WorkEvent, WorkSession, check_settle_delay,
+    summarize as summarize_queue,
 };
-use self::quotas::buckets::QuotaBuckets;
+use self::quotas::QuotaService;
 pub(crate) use self::quotas::format_quota;
 pub(crate) use self::quotas::throttle::{QueuePosition, Throttle};
+use self::requests::RequestService;
 pub(crate) use self::requests::ask::RegisteredInstance;
-use self::requests::limits::RequestLimits;
 pub(crate) use self::requests::responders::ResponderSession;
-use self::requests::responders::Responders;
+use self::schedules::ScheduleService;
+pub(crate) use self::schemas::SchemaService;
 pub(crate) use self::schemas::decoding::{
     CHUNK_BYTES_DEFAULT, Decoded, DecodedChunk, DecodedRecord, SchemaDecoder, SchemaSource,
 };
+use self::share::ShareService;
 pub(crate) use self::share::{
     Acknowledgement, PartitionAcknowledgements, ShareConnection, ShareFetchBounds, ShareOffset,
     ShareOutcome, SharePartition, SharePartitionError, SharePartitionOutcome, ShareRequest,
     ShareSessionError, ShareTopicOffsets,
 };
+use self::topics::TopicService;
 pub(crate) use self::topics::creation::NewTopic;
 pub(crate) use self::topics::update::{UpdatePlan, summary};
+use self::transactions::TransactionService;
 pub(crate) use self::transactions::kafka::AddPartitionsError;
-pub(crate) use self::transactions::native::TransactionPermit;
 pub(crate) use self::transactions::offsets::KafkaTransactionOffsets;
+pub(crate) use self::wiring::ServiceDeps;
 use crate::budget::ReadLimits;
 use crate::cluster::Node;
-use crate::cluster::peer::PeerCalls;
 pub(crate) use crate::cluster::{
     NodeId, NodeView, PartitionView, ReassignError, ReplicaSet, ReplicaStates, TopicView,
     topic_config,
@@ -131,211 +150,175 @@ use crate::groups::Groups;
 pub(crate) use crate::groups::{dead_letter_topic_of, is_dead_letter_topic, requeue_group_of};
 pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
-use crate::net::{ConnectionCounts, KeyedLogThrottle, PeerStages};
-use crate::queues::Queues;
 pub(crate) use crate::replica::{
     EpochEnd, Outcome, ProducerDescription, ProducerEpoch, STATE_BYTES_MAX,
     process_deferred_inputs, with_deferred_inputs,
 };
-use crate::schedules::{ScheduleOptions, Schedules};
-use crate::schemas::{SchemaOptions, Schemas};
+use crate::schedules::Schedules;
+use crate::schemas::Schemas;
 use crate::traces::Traces;
-use crate::transactions::{Dependencies, Transactions};
+use crate::transactions::Transactions;
 pub(crate) use crate::transactions::{Enlist, Protocol};
 
 /// The limit on record bytes in a response. A larger batch or record is sent alone.
 pub(crate) const FETCH_BYTES_MAX: u64 = 3 << 20;
 
-/// The state and operations that all protocols of a broker share.
+/// The areas and resources that all protocols of a broker share.
 pub(crate) struct Service {
-    node: Node,
-    calls: Arc<dyn PeerCalls>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) tasks: Tasks,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) config: Config,
-    groups: Groups,
-    transactions: Transactions,
-    schedules: Schedules,
-    schemas: Arc<Schemas>,
-    queues: Queues,
-    queue_workers: queues::ConnectedWorkers,
-    redrives: dead_letters::Redrives,
-    share_sessions: share::ShareSessions,
+    pub(crate) config: Arc<Config>,
     pub(crate) read_limits: Arc<ReadLimits>,
-    fault_hook: Option<FaultHook>,
-    next_partition: AtomicU32,
-    topic_names: TopicNames,
-    lags: tokio::sync::Mutex<LagCache>,
-    monitor: Monitor,
-    passwords: Passwords,
-    audit: AuditQueue,
-    quota_buckets: QuotaBuckets,
-    connection_counts: Arc<ConnectionCounts>,
-    /// The OpenID Connect provider whose tokens are accepted.
-    provider: Option<Provider>,
-    peer_stages: Arc<PeerStages>,
-    responders: Arc<Responders>,
-    request_limits: RequestLimits,
-    /// Limits the log lines of `auth observe`.
-    observed_denials: KeyedLogThrottle,
     pub(crate) traces: Arc<Traces>,
+    internals: Internals,
+    authorizer: Arc<Authorizer>,
+    quotas: Arc<QuotaService>,
+    authentication: Arc<Authenticator>,
+    partitions: Arc<PartitionService>,
+    cluster: Arc<ClusterService>,
+    access: Arc<AccessService>,
+    requests: Arc<RequestService>,
+    consume: Arc<ConsumeService>,
+    schemas: Arc<SchemaService>,
+    schedules: Arc<ScheduleService>,
+    produce: Arc<ProduceService>,
+    audit: Arc<AuditWriter>,
+    cursors: Arc<CursorService>,
+    offsets: Arc<OffsetService>,
+    transactions: Arc<TransactionService>,
+    groups: Arc<GroupService>,
+    topics: Arc<TopicService>,
+    queues: Arc<QueueService>,
+    dead_letters: Arc<DeadLetterService>,
+    share: Arc<ShareService>,
+    configs: Arc<ConfigService>,
+    backup: Arc<BackupService>,
+    monitoring: Arc<MonitoringService>,
+}
+
+/// The node and its coordinators, without authorization. See [`Service::internals_for_node`].
+pub(crate) struct Internals {
+    pub(crate) node: Node,
+    pub(crate) groups: Groups,
+    pub(crate) transactions: Transactions,
+    pub(crate) schedules: Arc<Schedules>,
+    pub(crate) schemas: Arc<Schemas>,
 }
 
 impl Service {
-    pub(crate) fn new(
-        node: Node,
-        calls: Arc<dyn PeerCalls>,
-        clock: Arc<dyn Clock>,
-        tasks: Tasks,
-        metrics: Arc<Metrics>,
-        config: Config,
-        traces: Arc<Traces>,
-    ) -> Self {
-        let next_partition = AtomicU32::new(0);
-        let groups = Groups::new(
-            node.clone(),
-            Arc::clone(&clock),
-            tasks.clone(),
-            Arc::clone(&metrics),
-            config.to_group_options(),
-        );
-        let dependencies = Dependencies {
-            node: node.clone(),
-            calls: Arc::clone(&calls),
-            groups: groups.clone(),
-            clock: Arc::clone(&clock),
-            tasks: tasks.clone(),
-            metrics: Arc::clone(&metrics),
-        };
-        let transactions = Transactions::start(dependencies, config.to_transaction_options());
-        let schedules = Schedules::start(
-            node.clone(),
-            Arc::clone(&calls),
-            Arc::clone(&clock),
-            tasks.clone(),
-            Arc::clone(&metrics),
-            ScheduleOptions {
-                partitions: config.schedules.partitions,
-                replication_factor: config.groups.offsets_replication_factor,
-                is_paused: config.schedules.paused,
-            },
-        );
-        let schemas = Schemas::start(
-            node.clone(),
-            Arc::clone(&calls),
-            Arc::clone(&clock),
-            tasks.clone(),
-            Arc::clone(&metrics),
-            SchemaOptions {
-                compatibility: config.schemas.compatibility,
-                replication_factor: config.groups.offsets_replication_factor,
-            },
-        );
-        let queues = Queues::start(crate::queues::Dependencies {
-            node: node.clone(),
-            calls: Arc::clone(&calls),
-            clock: Arc::clone(&clock),
-            tasks: tasks.clone(),
-            metrics: Arc::clone(&metrics),
-        });
-        let passwords = Passwords::new(tasks.threads());
-        Self {
-            read_limits: Arc::new(ReadLimits::new(&metrics)),
-            node,
-            calls,
-            clock,
-            tasks,
-            metrics,
-            config,
-            groups,
-            transactions,
-            schedules,
-            schemas,
-            share_sessions: share::ShareSessions::new(queues.clone()),
-            queues,
-            queue_workers: queues::ConnectedWorkers::default(),
-            redrives: dead_letters::Redrives::default(),
-            fault_hook: None,
-            next_partition,
-            topic_names: TopicNames::default(),
-            lags: tokio::sync::Mutex::default(),
-            monitor: Monitor::default(),
-            passwords,
-            audit: AuditQueue::default(),
-            quota_buckets: QuotaBuckets::default(),
-            connection_counts: Arc::default(),
-            provider: None,
-            peer_stages: Arc::default(),
-            responders: Arc::default(),
-            request_limits: RequestLimits::default(),
-            observed_denials: KeyedLogThrottle::default(),
-            traces,
-        }
+    pub(crate) fn authorizer(&self) -> &Arc<Authorizer> {
+        &self.authorizer
     }
 
-    /// Sets the identity provider whose tokens are accepted.
-    pub(crate) fn with_provider(self, provider: Option<Provider>) -> Self {
-        Self { provider, ..self }
+    pub(crate) fn quotas(&self) -> &Arc<QuotaService> {
+        &self.quotas
     }
 
-    /// Sets the source of the other nodes' TLS stages.
-    pub(crate) fn with_peer_stages(self, peer_stages: Arc<PeerStages>) -> Self {
-        Self { peer_stages, ..self }
+    pub(crate) fn authentication(&self) -> &Arc<Authenticator> {
+        &self.authentication
     }
 
-    /// Sets the hook through which tests inject failures.
-    pub(crate) fn with_fault_hook(self, fault_hook: Option<FaultHook>) -> Self {
-        Self { fault_hook, ..self }
+    pub(crate) fn partitions(&self) -> &Arc<PartitionService> {
+        &self.partitions
+    }
+
+    pub(crate) fn cluster(&self) -> &Arc<ClusterService> {
+        &self.cluster
+    }
+
+    pub(crate) fn access(&self) -> &Arc<AccessService> {
+        &self.access
+    }
+
+    pub(crate) fn requests(&self) -> &Arc<RequestService> {
+        &self.requests
+    }
+
+    pub(crate) fn consume(&self) -> &Arc<ConsumeService> {
+        &self.consume
+    }
+
+    pub(crate) fn schemas(&self) -> &Arc<SchemaService> {
+        &self.schemas
+    }
+
+    pub(crate) fn schedules(&self) -> &Arc<ScheduleService> {
+        &self.schedules
+    }
+
+    pub(crate) fn produce(&self) -> &Arc<ProduceService> {
+        &self.produce
+    }
+
+    pub(crate) fn audit(&self) -> &Arc<AuditWriter> {
+        &self.audit
+    }
+
+    pub(crate) fn cursors(&self) -> &Arc<CursorService> {
+        &self.cursors
+    }
+
+    pub(crate) fn offsets(&self) -> &Arc<OffsetService> {
+        &self.offsets
+    }
+
+    pub(crate) fn transactions(&self) -> &Arc<TransactionService> {
+        &self.transactions
+    }
+
+    pub(crate) fn groups(&self) -> &Arc<GroupService> {
+        &self.groups
+    }
+
+    pub(crate) fn topics(&self) -> &Arc<TopicService> {
+        &self.topics
+    }
+
+    pub(crate) fn queues(&self) -> &Arc<QueueService> {
+        &self.queues
+    }
+
+    pub(crate) fn dead_letters(&self) -> &Arc<DeadLetterService> {
+        &self.dead_letters
+    }
+
+    pub(crate) fn share(&self) -> &Arc<ShareService> {
+        &self.share
+    }
+
+    pub(crate) fn configs(&self) -> &Arc<ConfigService> {
+        &self.configs
+    }
+
+    pub(crate) fn backup(&self) -> &Arc<BackupService> {
+        &self.backup
+    }
+
+    pub(crate) fn monitoring(&self) -> &Arc<MonitoringService> {
+        &self.monitoring
     }
 
     /// Exports spans to the configured endpoint, until shutdown.
     pub(crate) async fn run_trace_exporter(self: Arc<Self>, closing: watch::Receiver<bool>) {
-        self.traces.run_exporter(self.node.id(), closing).await;
+        self.traces.run_exporter(self.internals.node.id(), closing).await;
     }
 
-    /// This node's rack; empty if none is configured.
-    pub(crate) fn own_rack(&self) -> &str {
-        &self.config.node.rack
+    /// Unchecked access for `rpc/peers/` only. Its callers are other nodes, which authorize a
+    /// client's request before they forward it.
+    pub(crate) fn internals_for_node(&self) -> &Internals {
+        &self.internals
     }
+}
 
-    /// Runs the fault hook, which only tests install.
-    pub(crate) fn check_fault(&self, point: FaultPoint, topic: &str) -> Result<(), BrokerError> {
-        self.fault_hook.as_ref().map_or(Ok(()), |hook| hook(point, topic))
-    }
-
-    /// Runs blocking or slow work off the runtime's threads. `what` describes it in an error
-    /// message.
-    pub(crate) async fn run_blocking<T: Send + 'static>(
-        &self,
-        what: &str,
-        work: impl FnOnce() -> Result<T, BrokerError> + Send + 'static,
-    ) -> Result<T, BrokerError> {
-        let failed = |error| Err(BrokerError::Internal(format!("{what} failed: {error}")));
-        self.tasks.run_blocking(work).await.unwrap_or_else(failed)
-    }
-
-    /// Returns a topic, creating a missing one if `may_create` and `topics.auto_create` are set.
-    /// `id` is the topic ID that the caller expects, or empty for any.
-    pub(super) async fn topic(
-        &self,
-        name: &str,
-        id: &str,
-        may_create: bool,
-    ) -> Result<Arc<TopicView>, BrokerError> {
-        let found = self.node.topic(name, id);
-        let is_missing = matches!(found, Err(BrokerError::UnknownTopic { .. }));
-        if !(is_missing && may_create && self.config.topics.auto_create) {
-            return found;
-        }
-        self.create_with_defaults(&self.node, name).await
-    }
-
-    /// Picks a partition for records without a key, round-robin.
-    pub(super) fn next_partition(&self, partitions: usize) -> u32 {
-        let partitions = u32::try_from(partitions).unwrap_or(u32::MAX).max(1);
-        self.next_partition.fetch_add(1, Ordering::Relaxed) % partitions
-    }
+/// Runs blocking or slow work off the runtime's threads. `what` describes it in an error.
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    tasks: &Tasks,
+    what: &str,
+    work: impl FnOnce() -> Result<T, BrokerError> + Send + 'static,
+) -> Result<T, BrokerError> {
+    let failed = |error| Err(BrokerError::Internal(format!("{what} failed: {error}")));
+    tasks.run_blocking(work).await.unwrap_or_else(failed)
 }
 
 /// Parses the requested acknowledgement level.
@@ -369,6 +352,10 @@ pub(crate) fn reject_internal_topic(name: &str) -> Result<(), BrokerError> {
         field: Argument::TopicName.name().to_owned(),
         why: format!("topic '{name}' is internal and read-only"),
     })
+}
+
+fn count(n: usize) -> u32 {
+    u32::try_from(n).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

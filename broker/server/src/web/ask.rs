@@ -38,7 +38,8 @@ pub(super) async fn ask(
 ) -> Result<Response, HttpError> {
     let (head, body) = request.into_parts();
     let body = EncodedBody::new(&head.headers, body)?;
-    let permit = web.service.begin_ask(&caller.principal, &service, body.bytes()).await?;
+    let permit =
+        web.service.requests().begin_ask(&caller.principal, &service, body.bytes()).await?;
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
     let timeout = duration_parameter(&parameters, "timeout")?;
     let body = web.decode_body(body, None).await?;

@@ -16,7 +16,7 @@ use super::content_coding::{ContentCoding, gunzip};
 use super::http_error::HttpError;
 use super::json::without_bom;
 use crate::error::BrokerError;
-use crate::service::PublishPermit;
+use crate::service::{PublishPermit, run_blocking};
 
 /// The body size limit, unless a topic's `max.message.bytes` needs more.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -184,7 +184,7 @@ impl Web {
             let exceeded = || too_large("decompressed request", bytes_max + 1, bytes_max);
             Ok(BufferedBody { bytes: bytes.ok_or_else(exceeded)?.into(), permit })
         };
-        self.service.run_blocking("decompressing a body", decompress).await
+        run_blocking(&self.service.tasks, "decompressing a body", decompress).await
     }
 }
 

@@ -37,21 +37,24 @@ impl Caller {
         let connection = connection(parts)?;
         let logged_in = match session {
             Some(secret) if authorization.is_none() && connection.user.is_none() => {
-                web.service.authenticate_session(connection, secret).await?
+                web.service.authentication().authenticate_session(connection, secret).await?
             }
             _ => None,
         };
         let principal = match logged_in {
             Some(principal) => principal,
-            None => web.service.authenticate_request(connection, authorization, "HTTP").await?,
+            None => {
+                let authentication = web.service.authentication();
+                authentication.authenticate_request(connection, authorization, "HTTP").await?
+            }
         };
         let sent_id =
             parts.headers.get(client_id::HEADER).map(|it| client_id::decode(it.as_bytes()));
         let principal = principal.with_client_id(&sent_id.unwrap_or_default());
         // Reject anonymous callers even where the response would be empty, so that they log in.
-        web.service.check_authenticated(&principal)?;
-        web.service.list_connection(&connection.listing, &principal, "HTTP");
-        web.service.throttle_request(&principal, None).await?;
+        web.service.authorizer().check_authenticated(&principal)?;
+        web.service.monitoring().list_connection(&connection.listing, &principal, "HTTP");
+        web.service.quotas().throttle_request(&principal, None).await?;
         let in_flight = Arc::clone(&connection.in_flight);
         Ok(Self { principal, in_flight })
     }

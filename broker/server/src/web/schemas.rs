@@ -125,7 +125,7 @@ async fn associations(_: Caller) -> Json<Value> {
 }
 
 async fn cluster_id(State(web): State<Arc<Web>>, _: Caller) -> Json<Value> {
-    let id = web.service.cluster_id();
+    let id = web.service.cluster().cluster_id();
     let clusters = json!({"kafka-cluster": id, "schema-registry-cluster": "schema-registry"});
     Json(json!({"scope": {"path": [], "clusters": clusters}}))
 }

@@ -49,10 +49,11 @@ impl Web {
         let first = Event::default().id(format_cursor(&cursor));
         let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
         let topic = cursor.topic.clone();
-        let revoked =
-            async move { Some(problem(service.read_revoked(&principal, &topic).await.into())) };
+        let revoked = async move {
+            Some(problem(service.authorizer().read_revoked(&principal, &topic).await.into()))
+        };
         let event_stream = Box::new(EventStream {
-            tail: self.service.tail(&caller.principal, cursor.clone()).await?,
+            tail: self.service.cursors().tail(&caller.principal, cursor.clone()).await?,
             service: Arc::clone(&self.service),
             principal: caller.principal.clone(),
             decoder,
@@ -83,7 +84,7 @@ impl Web {
     ) -> Result<Response, HttpError> {
         let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
         self.stream_until(events, async move {
-            service.access_revoked(&principal).await;
+            service.authorizer().access_revoked(&principal).await;
             None
         })
     }
@@ -99,7 +100,8 @@ impl Web {
             BrokerError::Overloaded { what: "number of event streams", limit }
         })?;
         let guard = self.service.metrics.stream_opened("events");
-        let (mut stopping, mut closing) = (self.service.watch_stopping(), self.closing.clone());
+        let (mut stopping, mut closing) =
+            (self.service.cluster().watch_stopping(), self.closing.clone());
         let ended = async move {
             tokio::select! {
                 last = revoked => last,
@@ -189,8 +191,13 @@ impl EventStream {
         while unsent.decoded.records.is_empty() && !unsent.records.is_empty() {
             unsent.decoded = DecodedChunk::default();
             let (topic, records) = (&sent.topic, &mut unsent.records);
-            let chunk =
-                service.decode_chunk(principal, decoder, topic, records, CHUNK_BYTES_DEFAULT);
+            let chunk = service.schemas().decode_chunk(
+                principal,
+                decoder,
+                topic,
+                records,
+                CHUNK_BYTES_DEFAULT,
+            );
             match chunk.await {
                 Err(BrokerError::Overloaded { .. }) => {}
                 chunk => unsent.decoded = chunk?,

@@ -272,7 +272,7 @@ impl Kafka {
         };
         let changes = (&added[..], &request.forgotten_partitions[..]);
         let connection = (&client.share, &self.session.fetch_position);
-        self.service.share_fetch(&self.caller, common, changes, bounds, connection).await
+        self.service.share().fetch(&self.caller, common, changes, bounds, connection).await
     }
 
     pub(in crate::kafka) async fn share_acknowledge(
@@ -291,7 +291,7 @@ impl Kafka {
                 .map(|it| it.acknowledgements(request.is_renew_ack))
                 .collect(),
         };
-        let outcome = self.service.share_acknowledge(&self.caller, common).await;
+        let outcome = self.service.share().acknowledge(&self.caller, common).await;
         self.session_response(outcome).write_acknowledge(version, out);
         Ok(())
     }
@@ -339,7 +339,7 @@ impl Kafka {
     }
 
     fn node_endpoint(&self, node: NodeId) -> Option<NodeEndpoint> {
-        let node = self.service.node_view(node)?;
+        let node = self.service.cluster().node_view(node)?;
         let (host, port) = self.address_of(&node)?;
         Some(NodeEndpoint { host, port, rack: Some(node.rack).filter(|rack| !rack.is_empty()) })
     }

@@ -163,7 +163,7 @@ impl Kafka {
             rack: request.rack_id,
             topics: request.subscribed_topic_names.map(BTreeSet::from_iter),
         };
-        let response = match self.service.share_heartbeat(&self.caller, heartbeat).await {
+        let response = match self.service.share().heartbeat(&self.caller, heartbeat).await {
             Ok(accepted) => HeartbeatResponse {
                 error: ErrorField::default(),
                 member_id: Some(request.member_id),
@@ -190,10 +190,10 @@ impl Kafka {
         request.group_ids.retain(|group_id| seen.insert(group_id.clone()));
         let mut groups = Vec::with_capacity(request.group_ids.len());
         for group_id in request.group_ids {
-            let described = self.service.describe_share_group(&self.caller, &group_id).await;
+            let described = self.service.share().describe_group(&self.caller, &group_id).await;
             let authorized_operations =
                 match request.include_authorized_operations && described.is_ok() {
-                    true => self.service.group_operations(&self.caller, &group_id),
+                    true => self.service.groups().group_operations(&self.caller, &group_id),
                     false => OPERATIONS_OMITTED,
                 };
             let description = described.map(GroupDescription::from).unwrap_or_else(|error| {

@@ -218,7 +218,7 @@ impl Kafka {
         request.groups.retain(|group| seen.insert(group.group_id.clone()));
         let mut groups = Vec::with_capacity(request.groups.len());
         for DescribeRequestGroup { group_id, topics } in request.groups {
-            let described = self.service.describe_share_offsets(&self.caller, &group_id, topics);
+            let described = self.service.share().describe_offsets(&self.caller, &group_id, topics);
             let (topics, error) = split(described.await, group_error);
             let topics = self.response_topics(topics, DescribedPartition::new);
             groups.push(DescribeResponseGroup { group_id, topics, error });
@@ -233,7 +233,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let AlterRequest { group_id, topics } = AlterRequest::read(body)?;
-        let altered = self.service.alter_share_offsets(&self.caller, &group_id, topics).await;
+        let altered = self.service.share().alter_offsets(&self.caller, &group_id, topics).await;
         let (topics, error) = split(altered, group_error);
         AlterResponse { error, topics: self.response_topics(topics, AlteredPartition::new) }
             .write(out);
@@ -246,7 +246,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let DeleteRequest { group_id, topic_names } = DeleteRequest::read(body)?;
-        let deleted = self.service.delete_share_offsets(&self.caller, &group_id, &topic_names);
+        let deleted = self.service.share().delete_offsets(&self.caller, &group_id, &topic_names);
         let (results, error) = split(deleted.await, group_error);
         let topics = topic_names.into_iter().zip(results).map(|(topic_name, result)| {
             let ((), error) = split(result, ErrorField::of_partition);

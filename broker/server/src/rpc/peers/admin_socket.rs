@@ -121,7 +121,7 @@ impl Router {
             socket.ok_or_else(|| Status::internal("the request has no connection information"))?;
         let handler = match target_node(request.headers())? {
             None => &self.untargeted,
-            Some(node) if node == 0 || node == self.service.node_id() => &self.local,
+            Some(node) if node == 0 || node == self.service.cluster().node_id() => &self.local,
             Some(node) => return self.forward(&socket, node, request),
         };
         request.extensions_mut().insert(socket.connection);
@@ -139,7 +139,11 @@ impl Router {
         head.extensions.clear();
         head.headers.remove(header::AUTHORIZATION);
         let mut metadata = MetadataMap::from_headers(head.headers);
-        sender::insert_identity(&mut metadata, &self.service.cluster_id(), self.service.node_id());
+        sender::insert_identity(
+            &mut metadata,
+            &self.service.cluster().cluster_id(),
+            self.service.cluster().node_id(),
+        );
         head.headers = metadata.into_headers();
         let closing = self.closing.clone();
         let response = channel.oneshot(Request::from_parts(head, body));
@@ -147,7 +151,7 @@ impl Router {
     }
 
     fn upstream(&self, socket: &SocketConnection, node: NodeId) -> Result<Channel, Status> {
-        let address = self.service.node_view(node).map(|node| node.internal_address);
+        let address = self.service.cluster().node_view(node).map(|node| node.internal_address);
         let address = address
             .ok_or_else(|| not_forwarded(node, "it is not in this node's cluster metadata"))?;
         let mut upstreams = socket.upstreams.lock();
@@ -167,11 +171,12 @@ fn admit(service: &Service, request: &Request<Body>) -> Result<(), Status> {
     let head = tonic::Request::from_parts(metadata, request.extensions().clone(), ());
     let sender = Sender::from_request(&head);
     sender.check_member(&service.internals_for_node().node.shared_view())?;
-    let admitted =
-        service.admit_admin_call_for_node(sender.node, sender.certificate_node.is_some());
+    let admitted = service
+        .authentication()
+        .admit_admin_call_for_node(sender.node, sender.certificate_node.is_some());
     admitted.map_err(|error| to_status(&error))?;
     match target_node(request.headers())? {
-        Some(node) if node != service.node_id() => {
+        Some(node) if node != service.cluster().node_id() => {
             Err(not_forwarded(node, "another node is at its address"))
         }
         _ => Ok(()),

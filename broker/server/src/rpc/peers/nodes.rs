@@ -19,7 +19,7 @@ use crate::net::InFlight;
 use crate::rpc::calls::Calls;
 use crate::rpc::listener_context::ListenerContext;
 use crate::rpc::status;
-use crate::service::DescribeFor;
+use crate::service::{DescribeFor, run_blocking};
 
 /// NodeService of the internal listener.
 pub(in crate::rpc) struct NodeService {
@@ -30,7 +30,7 @@ pub(in crate::rpc) struct NodeService {
 
 impl NodeService {
     fn node(&self) -> &Node {
-        self.context.internals_for_node().node
+        &self.context.service.internals_for_node().node
     }
 
     /// Rejects senders from outside the cluster. Discovery and join calls skip this check.
@@ -114,7 +114,7 @@ impl NodeService {
         request.member =
             request.member.filter(|it| check_node(certificate_node, it.node_id).is_ok());
         let mut response = Response::new(self.node().founding_state(&request));
-        let stage = self.context.config.tls_stage();
+        let stage = self.context.service.config.tls_stage();
         probe::insert_report(response.metadata_mut(), stage, &self.node().shared_view());
         Ok(response)
     }
@@ -179,7 +179,7 @@ impl NodeService {
         self.check(&request)?;
         let node = self.node().clone();
         let fetch = move || node.fetch_entries(request.get_ref());
-        respond(self.context.run_blocking("reading entries", fetch).await)
+        respond(run_blocking(&self.context.service.tasks, "reading entries", fetch).await)
     }
 
     async fn read_compacted(
@@ -189,7 +189,7 @@ impl NodeService {
         self.check(&request)?;
         let node = self.node().clone();
         let read = move || node.read_compacted(request.get_ref());
-        respond(self.context.run_blocking("reading compacted segments", read).await)
+        respond(run_blocking(&self.context.service.tasks, "reading compacted segments", read).await)
     }
 
     async fn get_partitions(
@@ -200,7 +200,8 @@ impl NodeService {
         let internal::GetPartitionsRequest { group_ids, wants_ends } = request.into_inner();
         let wanted: HashSet<u64> = group_ids.into_iter().collect();
         let what = if wants_ends { DescribeFor::EndOffsets } else { DescribeFor::Health };
-        let led = self.context.led_partitions_here(wanted.iter().copied(), what).await.into_iter();
+        let partitions = self.context.service.partitions();
+        let led = partitions.led_partitions_here(wanted.iter().copied(), what).await.into_iter();
         let groups = led.map(|(group_id, partition)| {
             let partition = Some(partition);
             internal::GroupState { group_id, partition }
@@ -241,7 +242,7 @@ impl NodeService {
     ) -> Result<Response<internal::GetMembersResponse>, Status> {
         self.check(&request)?;
         let mut members = self.node().led_group_members(request.get_ref()).await;
-        members.problems.extend(self.context.internals_for_node().groups.problems());
+        members.problems.extend(self.context.service.internals_for_node().groups.problems());
         Ok(Response::new(members))
     }
 
@@ -250,7 +251,13 @@ impl NodeService {
         request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.produce_for_node(&self.in_flight, request.into_inner()).await)
+        respond(
+            self.context
+                .service
+                .produce()
+                .produce_for_node(&self.in_flight, request.into_inner())
+                .await,
+        )
     }
 
     async fn forward_produce_if(
@@ -258,7 +265,13 @@ impl NodeService {
         request: Request<v1::ConditionalProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.produce_if_for_node(&self.in_flight, request.into_inner()).await)
+        respond(
+            self.context
+                .service
+                .produce()
+                .produce_if_for_node(&self.in_flight, request.into_inner())
+                .await,
+        )
     }
 
     async fn forward_claim_fence(
@@ -266,7 +279,7 @@ impl NodeService {
         request: Request<v1::ClaimFenceRequest>,
     ) -> Result<Response<v1::ClaimFenceResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.claim_fence_here(request.get_ref()).await)
+        respond(self.context.service.produce().claim_fence_here(request.get_ref()).await)
     }
 
     async fn forward_fetch(
@@ -289,8 +302,10 @@ impl NodeService {
         isolation: Isolation,
     ) -> Result<Response<v1::FetchResponse>, Status> {
         self.check(&request)?;
-        let (response, memory) =
-            respond(self.context.fetch_for_node(request.get_ref(), isolation).await)?.into_inner();
+        let (response, memory) = respond(
+            self.context.service.consume().fetch_for_node(request.get_ref(), isolation).await,
+        )?
+        .into_inner();
         Ok(crate::rpc::response_memory::response(response, memory))
     }
 
@@ -299,7 +314,7 @@ impl NodeService {
         request: Request<internal::CallQueueRequest>,
     ) -> Result<Response<internal::CallQueueResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.call_queue_here(request.into_inner()).await)
+        respond(self.context.service.queues().call_queue_here(request.into_inner()).await)
     }
 
     async fn measure_backlogs(
@@ -307,7 +322,7 @@ impl NodeService {
         request: Request<internal::MeasureBacklogsRequest>,
     ) -> Result<Response<v1::BacklogServiceMeasureResponse>, Status> {
         self.check(&request)?;
-        let backlogs = self.context.measure_here(request.into_inner()).await;
+        let backlogs = self.context.service.partitions().measure_here(request.into_inner()).await;
         respond(backlogs.map(|backlogs| v1::BacklogServiceMeasureResponse { backlogs }))
     }
 
@@ -316,7 +331,7 @@ impl NodeService {
         request: Request<v1::ListPendingOffsetsRequest>,
     ) -> Result<Response<v1::ListPendingOffsetsResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.pending_offsets_here(request.into_inner()).await)
+        respond(self.context.service.groups().pending_offsets_here(request.into_inner()).await)
     }
 
     async fn forward_commit_offsets(
@@ -324,7 +339,7 @@ impl NodeService {
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.commit_offsets_here(request.into_inner()).await)
+        respond(self.context.service.offsets().commit_offsets_here(request.into_inner()).await)
     }
 
     async fn forward_transaction_offsets(
@@ -332,7 +347,13 @@ impl NodeService {
         request: Request<internal::ForwardTransactionOffsetsRequest>,
     ) -> Result<Response<internal::ForwardTransactionOffsetsResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.commit_transaction_offsets_here(request.into_inner()).await)
+        respond(
+            self.context
+                .service
+                .transactions()
+                .commit_transaction_offsets_here(request.into_inner())
+                .await,
+        )
     }
 
     async fn forward_fetch_offsets(
@@ -340,7 +361,7 @@ impl NodeService {
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.fetch_offsets_here(&request.get_ref().group).await)
+        respond(self.context.service.offsets().fetch_offsets_here(&request.get_ref().group).await)
     }
 
     async fn forward_ask(
@@ -348,7 +369,7 @@ impl NodeService {
         request: Request<internal::ForwardAskRequest>,
     ) -> Result<Response<v1::AskResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.ask_here(request.into_inner()).await)
+        respond(self.context.service.requests().ask_here(request.into_inner()).await)
     }
 
     async fn forward_find_epoch(
@@ -356,7 +377,7 @@ impl NodeService {
         request: Request<v1::FindEpochRequest>,
     ) -> Result<Response<v1::FindEpochResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.find_epoch_here(request.get_ref()).await)
+        respond(self.context.service.partitions().find_epoch_here(request.get_ref()).await)
     }
 
     async fn forward_trim(
@@ -364,7 +385,7 @@ impl NodeService {
         request: Request<v1::TopicServiceTrimRequest>,
     ) -> Result<Response<v1::TopicServiceTrimResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.trim_here(request.get_ref()).await)
+        respond(self.context.service.topics().trim_here(request.get_ref()).await)
     }
 
     async fn forward_restore(
@@ -372,7 +393,9 @@ impl NodeService {
         request: Request<v1::TopicServiceRestoreRequest>,
     ) -> Result<Response<v1::TopicServiceRestoreResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.restore_here(&self.in_flight, request.get_ref()).await)
+        respond(
+            self.context.service.produce().restore_here(&self.in_flight, request.get_ref()).await,
+        )
     }
 
     async fn forward_renew(
@@ -380,7 +403,7 @@ impl NodeService {
         request: Request<v1::RegistryServiceRenewRequest>,
     ) -> Result<Response<v1::RegistryServiceRenewResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.renew_here(request.get_ref()))
+        respond(self.context.service.requests().renew_here(request.get_ref()))
     }
 
     async fn transfer_group(
@@ -389,7 +412,7 @@ impl NodeService {
     ) -> Result<Response<internal::TransferGroupResponse>, Status> {
         self.check(&request)?;
         let internal::TransferGroupRequest { group_id, to_node_id } = request.into_inner();
-        let chosen = self.context.transfer_here(group_id, to_node_id).await;
+        let chosen = self.context.service.cluster().transfer_here(group_id, to_node_id).await;
         respond(chosen.map(|to_node_id| internal::TransferGroupResponse { to_node_id }))
     }
 
@@ -406,7 +429,7 @@ impl NodeService {
         request: Request<v1::GroupServiceListRequest>,
     ) -> Result<Response<v1::GroupServiceListResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.groups_here().await)
+        respond(self.context.service.groups().groups_here().await)
     }
 
     async fn describe_groups(
@@ -414,7 +437,7 @@ impl NodeService {
         request: Request<internal::DescribeGroupsRequest>,
     ) -> Result<Response<internal::DescribeGroupsResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.describe_groups_here(request.get_ref()).await)
+        respond(self.context.service.groups().describe_groups_here(request.get_ref()).await)
     }
 
     async fn preview_retention(
@@ -422,7 +445,9 @@ impl NodeService {
         request: Request<internal::PreviewRetentionRequest>,
     ) -> Result<Response<internal::PreviewRetentionResponse>, Status> {
         self.check(&request)?;
-        Ok(Response::new(self.context.preview_retention_here(request.get_ref()).await))
+        Ok(Response::new(
+            self.context.service.topics().preview_retention_here(request.get_ref()).await,
+        ))
     }
 
     async fn get_statistics(
@@ -430,7 +455,7 @@ impl NodeService {
         request: Request<internal::GetStatisticsRequest>,
     ) -> Result<Response<internal::GetStatisticsResponse>, Status> {
         self.check(&request)?;
-        Ok(Response::new(self.context.statistics_here().await))
+        Ok(Response::new(self.context.service.monitoring().statistics_here().await))
     }
 
     async fn call_coordinator(
@@ -438,7 +463,7 @@ impl NodeService {
         request: Request<internal::CallTransactionCoordinatorRequest>,
     ) -> Result<Response<internal::CallTransactionCoordinatorResponse>, Status> {
         self.check(&request)?;
-        let transactions = self.context.internals_for_node().transactions;
+        let transactions = &self.context.service.internals_for_node().transactions;
         respond(transactions.serve_for_node(request.into_inner()).await)
     }
 
@@ -447,7 +472,7 @@ impl NodeService {
         request: Request<internal::WriteMarkersRequest>,
     ) -> Result<Response<internal::WriteMarkersResponse>, Status> {
         self.check(&request)?;
-        let transactions = self.context.internals_for_node().transactions;
+        let transactions = &self.context.service.internals_for_node().transactions;
         respond(transactions.write_markers_for_node(request.into_inner()).await)
     }
 
@@ -456,7 +481,9 @@ impl NodeService {
         request: Request<internal::CallScheduleCoordinatorRequest>,
     ) -> Result<Response<internal::CallScheduleCoordinatorResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.internals_for_node().schedules.serve(request.into_inner()).await)
+        respond(
+            self.context.service.internals_for_node().schedules.serve(request.into_inner()).await,
+        )
     }
 
     async fn call_schemas(
@@ -464,7 +491,7 @@ impl NodeService {
         request: Request<internal::CallSchemaRegistryRequest>,
     ) -> Result<Response<internal::CallSchemaRegistryResponse>, Status> {
         self.check(&request)?;
-        respond(self.context.internals_for_node().schemas.serve(request.into_inner()).await)
+        respond(self.context.service.internals_for_node().schemas.serve(request.into_inner()).await)
     }
 
     async fn append_relayed(
@@ -472,7 +499,7 @@ impl NodeService {
         request: Request<internal::AppendRelayedRequest>,
     ) -> Result<Response<internal::AppendRelayedResponse>, Status> {
         self.check(&request)?;
-        let sender = self.context.internals_for_node().schedules.relay_sender();
+        let sender = self.context.service.internals_for_node().schedules.relay_sender();
         respond(sender.append_here(request.into_inner()).await)
     }
 
@@ -481,7 +508,8 @@ impl NodeService {
         request: Request<v1::GroupServiceDeleteRequest>,
     ) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
         self.check(&request)?;
-        let deleted = self.context.delete_group_here(&request.get_ref().group).await;
+        let deleted =
+            self.context.service.groups().delete_group_here(&request.get_ref().group).await;
         respond(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
     }
 
@@ -490,7 +518,7 @@ impl NodeService {
         request: Request<v1::ResetOffsetsRequest>,
     ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
         self.check(&request)?;
-        let reset = self.context.reset_offsets_here(request.into_inner()).await;
+        let reset = self.context.service.offsets().reset_offsets_here(request.into_inner()).await;
         reset.map(Response::new).map_err(|error| status::call_status(&error, &|_| None))
     }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use highwater_proto::internal::RightImage;
 use highwater_proto::v1;
 
+use super::AccessService;
 use crate::access::rights::{AclRules, Operation};
 use crate::access::{Access, Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::service::Service;
 
 /// Maximum number of checks per request.
 const CHECKS_MAX: usize = 1_000;
@@ -54,7 +54,7 @@ pub(crate) struct AclDecision {
     pub(crate) denied_by: Vec<RightImage>,
 }
 
-impl Service {
+impl AccessService {
     /// Every rule.
     pub(crate) async fn list_acls(
         &self,
@@ -81,8 +81,8 @@ impl Service {
     /// from stale metadata could lack a deny rule.
     async fn current_access(&self, principal: &Principal) -> Result<Arc<Access>, BrokerError> {
         self.node.confirm_metadata().await?;
-        self.check_credential(principal)?;
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.check_credential(principal)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         Ok(Arc::clone(&self.node.shared_member_view()?.access))
     }
 }

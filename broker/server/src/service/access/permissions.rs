@@ -7,17 +7,18 @@ use highwater_proto::internal::edit_access::Edit;
 use highwater_proto::internal::{RightImage, RuleFilter, RuleFilters, Rules};
 use highwater_proto::v1;
 
-use super::users::{invalid, qualified};
+use super::AccessService;
 use crate::access::rights::{self, ANY, AclRules, CLUSTER, CLUSTER_NAME, Operation};
 use crate::access::{AuthMethod, Principal, Resource, Right, filter_matches};
 use crate::error::BrokerError;
-use crate::service::Service;
+use crate::service::authorizer::audit::qualified;
+use crate::service::error::invalid;
 
 /// Kafka's resource types, from TOPIC to USER, and operations, from ALL to DESCRIBE_TOKENS.
 const RESOURCE_TYPES: RangeInclusive<u32> = 2..=7;
 const OPERATIONS: RangeInclusive<u32> = 2..=14;
 
-impl Service {
+impl AccessService {
     /// Grants or withdraws a permission.
     ///
     /// A withdrawal fails if the user lacks that rule, or keeps the permission through another
@@ -29,33 +30,42 @@ impl Service {
         right: &v1::Right,
         is_withdrawn: bool,
     ) -> Result<(), BrokerError> {
-        let node = self.authorize_access_change(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         if user.is_empty() {
-            return invalid("user", "specify a user, or '*' for all");
+            return Err(invalid("user", "specify a user, or '*' for all"));
         }
         let rules = Rules { rules: validated_rules(user, right)? };
         let formatted = rights::format_permission(right);
         if !is_withdrawn {
             node.edit_access(Edit::AddRules(rules)).await?;
-            self.audit_change(principal, qualified(user), format!("may {formatted}"));
+            self.authorizer.audit_change(principal, qualified(user), format!("may {formatted}"));
             return Ok(());
         }
         let was_removed = !node.edit_access(Edit::RemoveRules(rules.clone())).await?.is_empty();
         if was_removed {
-            self.audit_change(principal, qualified(user), format!("may not {formatted}"));
+            self.authorizer.audit_change(
+                principal,
+                qualified(user),
+                format!("may not {formatted}"),
+            );
         }
         let outcome = match was_removed {
             true => format!("the rule '{formatted}' of user '{user}' was removed"),
             false => format!("user '{user}' has no rule '{formatted}', so nothing was changed"),
         };
-        let access = self.access();
+        let access = self.authorizer.access();
         match wider_rule(&access.acls, &rules.rules) {
             Some(wider) => {
                 let remedy = remedy(&access.acls, wider);
-                invalid("wider_rule", format!("{outcome}, but the permission remains {remedy}"))
+                Err(invalid(
+                    "wider_rule",
+                    format!("{outcome}, but the permission remains {remedy}"),
+                ))
             }
             None if was_removed => Ok(()),
-            None => invalid("right", format!("{outcome}; 'broker-cli user list' shows the rules")),
+            None => {
+                Err(invalid("right", format!("{outcome}; 'broker-cli user list' shows the rules")))
+            }
         }
     }
 
@@ -65,7 +75,7 @@ impl Service {
         principal: &Principal,
         rules: Vec<RightImage>,
     ) -> Result<(), BrokerError> {
-        let node = self.authorize_access_change(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         rules.iter().try_for_each(check_rule)?;
         if !rules.is_empty() {
             node.edit_access(Edit::AddRules(Rules { rules: rules.clone() })).await?;
@@ -97,7 +107,8 @@ impl Service {
         principal: &Principal,
         edit: Edit,
     ) -> Result<Vec<RightImage>, BrokerError> {
-        let removed = self.authorize_access_change(principal).await?.edit_access(edit).await?;
+        let removed =
+            self.authorizer.authorize_on_cluster(principal).await?.edit_access(edit).await?;
         self.audit_rules(principal, &removed, "taken away");
         Ok(removed)
     }
@@ -105,7 +116,7 @@ impl Service {
     fn audit_rules(&self, principal: &Principal, rules: &[RightImage], action: &str) {
         for rule in rules {
             let change = format!("{action}: {}", rights::format_rule(rule));
-            self.audit_change(principal, rule.principal.clone(), change);
+            self.authorizer.audit_change(principal, rule.principal.clone(), change);
         }
     }
 
@@ -115,7 +126,7 @@ impl Service {
         principal: &Principal,
         filter: &RuleFilter,
     ) -> Result<Vec<RightImage>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         let rules = &self.node.shared_member_view()?.access.acls;
         Ok(rules.iter().filter(|rule| filter_matches(filter, rule)).cloned().collect())
     }
@@ -131,7 +142,7 @@ impl Service {
         let (name, host) = match user.trim_start_matches("User:") {
             "" => (principal.qualified_name().to_owned(), principal.host()),
             user => {
-                self.authorize(principal, Right::Admin, Resource::Cluster)?;
+                self.authorizer.authorize(principal, Right::Admin, Resource::Cluster)?;
                 (qualified(user), "")
             }
         };
@@ -175,7 +186,7 @@ pub(crate) fn check_rule(rule: &RightImage) -> Result<(), BrokerError> {
     } else {
         return Ok(());
     };
-    invalid("acl", why)
+    Err(invalid("acl", why))
 }
 
 /// Validates a permission, and returns the ACL rules that it is stored as.
@@ -188,18 +199,18 @@ pub(super) fn validated_rules(
         return invalid_permission();
     }
     if right.kind() != v1::ResourceKind::Cluster && right.name.is_empty() {
-        return invalid("right", "specify a name, or '*' for all");
+        return Err(invalid("right", "specify a name, or '*' for all"));
     }
     Ok(rules)
 }
 
 fn invalid_permission<T>() -> Result<T, BrokerError> {
-    invalid(
+    Err(invalid(
         "right",
         "is not a valid combination: a topic or a subject supports see, publish, consume and admin; \
          a group or a queue supports see, consume and admin; \
          a transaction supports see, publish and admin; the cluster supports see and admin",
-    )
+    ))
 }
 
 /// Finds a remaining rule that still allows a `withdrawn` operation, from some address, on every

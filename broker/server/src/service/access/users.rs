@@ -9,14 +9,16 @@ use highwater_proto::internal::edit_access::Edit;
 use highwater_proto::internal::{AddKey, AlterScram, KeyImage, PutUser, RevokeKey, ScramImage};
 use highwater_proto::v1::{self, AuthState};
 
+use super::AccessService;
 use super::permissions::validated_rules;
 use crate::access::rights::{self, Operation};
 use crate::access::{
     Access, Principal, Quotas, Resource, Right, check_password_user_name, check_user_name, secrets,
 };
-use crate::cluster::Node;
 use crate::error::BrokerError;
-use crate::service::Service;
+use crate::service::authorizer::audit::qualified;
+use crate::service::error::invalid;
+use crate::service::run_blocking;
 
 /// The `field` of the error for a SCRAM credential that cannot be stored.
 pub(crate) const INVALID_CREDENTIAL: &str = "scram";
@@ -32,49 +34,29 @@ pub(crate) struct ScramInfo {
     pub(crate) iterations: u32,
 }
 
-pub(in crate::service) fn invalid<T>(
-    field: &str,
-    why: impl Into<String>,
-) -> Result<T, BrokerError> {
-    Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() })
-}
-
-/// Returns a user's name as it appears in rules and audit records.
-pub(in crate::service) fn qualified(user: &str) -> String {
-    format!("User:{user}")
-}
-
-impl Service {
-    /// Authorizes a change of users or rules.
-    pub(super) async fn authorize_access_change(
-        &self,
-        principal: &Principal,
-    ) -> Result<Node, BrokerError> {
-        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await
-    }
-
-    pub(crate) fn auth_state(&self) -> AuthState {
-        self.node.shared_view().access.state()
-    }
-
+impl AccessService {
     /// Turns authorization on or off. It cannot be on while the internal port would bypass it.
     pub(crate) async fn set_auth(
         &self,
         principal: &Principal,
         state: AuthState,
     ) -> Result<(), BrokerError> {
-        let node = self.authorize_access_change(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         let state_name = match state {
-            AuthState::Unspecified => return invalid("state", "must be open, observe or on"),
+            AuthState::Unspecified => return Err(invalid("state", "must be open, observe or on")),
             AuthState::Open => "open",
             AuthState::Observe => "observe",
             AuthState::On => "on",
         };
         if state == AuthState::On {
-            self.check_internal_ports_secured().await?;
+            self.cluster.check_internal_ports_secured().await?;
         }
         node.edit_access(Edit::SetState(state.into())).await?;
-        self.audit_change(principal, Resource::Cluster.to_string(), format!("auth {state_name}"));
+        self.authorizer.audit_change(
+            principal,
+            Resource::Cluster.to_string(),
+            format!("auth {state_name}"),
+        );
         Ok(())
     }
 
@@ -85,13 +67,13 @@ impl Service {
         principal: &Principal,
         request: v1::PutUserRequest,
     ) -> Result<(), BrokerError> {
-        let node = self.authorize_access_change(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         let v1::PutUserRequest { name, password, rights, is_new } = request;
         let has_password = !password.is_empty();
         let check_name = if has_password { check_password_user_name } else { check_user_name };
-        check_name(&name).or_else(|error| invalid("user", error.to_string()))?;
+        check_name(&name).or_else(|error| Err(invalid("user", error.to_string())))?;
         if has_password && !PASSWORD_BYTES.contains(&password.len()) {
-            return invalid("password", "must be 8 to 1024 bytes long");
+            return Err(invalid("password", "must be 8 to 1024 bytes long"));
         }
         let mut rules = Vec::new();
         for right in &rights {
@@ -100,12 +82,13 @@ impl Service {
         let must_exist = if is_new {
             Some(false)
         } else {
-            ((has_password && rules.is_empty()) || self.access().knows_user(&name)).then_some(true)
+            ((has_password && rules.is_empty()) || self.authorizer.access().knows_user(&name))
+                .then_some(true)
         };
         let mut scram = Vec::new();
         if has_password {
             let hash = move || Ok(secrets::hash_password(&password));
-            scram = self.run_blocking("hashing a password", hash).await?;
+            scram = run_blocking(&self.tasks, "hashing a password", hash).await?;
         }
         let user = qualified(&name);
         node.edit_access(Edit::PutUser(PutUser { name, scram, rules, must_exist })).await?;
@@ -113,7 +96,7 @@ impl Service {
         changes.extend(is_new.then(|| "added".to_owned()));
         changes.extend(has_password.then(|| "new password".to_owned()));
         changes.extend(rights.iter().map(|it| format!("may {}", rights::format_permission(it))));
-        self.audit_change(principal, user, changes.join(", "));
+        self.authorizer.audit_change(principal, user, changes.join(", "));
         Ok(())
     }
 
@@ -125,17 +108,17 @@ impl Service {
         set: Vec<ScramImage>,
         deleted_bits: Vec<u32>,
     ) -> Result<(), BrokerError> {
-        let node = self.authorize_access_change(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         check_password_user_name(name)
-            .or_else(|error| invalid(INVALID_CREDENTIAL, error.to_string()))?;
+            .or_else(|error| Err(invalid(INVALID_CREDENTIAL, error.to_string())))?;
         if !set.iter().all(|it| ITERATIONS.contains(&it.iterations) && !it.salt.is_empty()) {
-            return invalid(INVALID_CREDENTIAL, "needs a salt and 4096 to 16384 iterations");
+            return Err(invalid(INVALID_CREDENTIAL, "needs a salt and 4096 to 16384 iterations"));
         }
         let change = if set.is_empty() { "a password removed" } else { "new password" };
-        let must_exist = self.access().knows_user(name);
+        let must_exist = self.authorizer.access().knows_user(name);
         let alter = AlterScram { name: name.to_owned(), set, deleted_bits, must_exist };
         node.edit_access(Edit::AlterScram(alter)).await?;
-        self.audit_change(principal, qualified(name), change.to_owned());
+        self.authorizer.audit_change(principal, qualified(name), change.to_owned());
         Ok(())
     }
 
@@ -144,9 +127,9 @@ impl Service {
         principal: &Principal,
         name: &str,
     ) -> Result<(), BrokerError> {
-        let node = self.authorize_access_change(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         node.edit_access(Edit::RemoveUser(name.to_owned())).await?;
-        self.audit_change(principal, qualified(name), "removed".to_owned());
+        self.authorizer.audit_change(principal, qualified(name), "removed".to_owned());
         Ok(())
     }
 
@@ -157,18 +140,18 @@ impl Service {
         user: &str,
         lifetime_ms: i64,
     ) -> Result<v1::CreateKeyResponse, BrokerError> {
-        let node = self.authorize_access_change(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         // Adding a key removes those that have expired by this time.
         let now_ms = node.trusted_time_ms()?;
         let expires_at_ms = match lifetime_ms {
             0 => 0,
             1.. => now_ms.saturating_add(lifetime_ms),
-            _ => return invalid("lifetime", "cannot be negative"),
+            _ => return Err(invalid("lifetime", "cannot be negative")),
         };
         let (key, stored) = secrets::new_key(now_ms, expires_at_ms);
         let id = stored.id.clone();
         node.edit_access(Edit::AddKey(AddKey { user: user.to_owned(), key: Some(stored) })).await?;
-        self.audit_change(principal, qualified(user), format!("new key {id}"));
+        self.authorizer.audit_change(principal, qualified(user), format!("new key {id}"));
         Ok(v1::CreateKeyResponse { id, key })
     }
 
@@ -178,16 +161,16 @@ impl Service {
         user: &str,
         id: &str,
     ) -> Result<(), BrokerError> {
-        let node = self.authorize_access_change(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         let revoke = RevokeKey { user: user.to_owned(), id: id.to_owned() };
         node.edit_access(Edit::RevokeKey(revoke)).await?;
-        self.audit_change(principal, qualified(user), format!("key {id} revoked"));
+        self.authorizer.audit_change(principal, qualified(user), format!("key {id} revoked"));
         Ok(())
     }
 
     /// Every user, without secrets, including those that only have rules.
     pub(crate) fn users(&self, principal: &Principal) -> Result<Vec<v1::User>, BrokerError> {
-        self.authorize(principal, Right::Admin, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::Admin, Resource::Cluster)?;
         let access = &self.node.shared_member_view()?.access;
         let with_rules = access.acls.iter().filter_map(|it| it.principal.strip_prefix("User:"));
         let stored = access.users.values().map(|it| it.name.as_str());
@@ -203,7 +186,7 @@ impl Service {
         principal: &Principal,
         name: &str,
     ) -> Result<Option<(v1::User, Quotas)>, BrokerError> {
-        self.authorize(principal, Right::Admin, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::Admin, Resource::Cluster)?;
         let access = &self.node.shared_member_view()?.access;
         let found = || (describe(access, name), access.quotas.of_user(name));
         Ok(access.knows_user(name).then(found))
@@ -215,7 +198,12 @@ impl Service {
         principal: &Principal,
         mut names: Vec<String>,
     ) -> Result<Vec<(String, Vec<ScramInfo>)>, BrokerError> {
-        self.authorize_operation(principal, Operation::DESCRIBE, Resource::Cluster, Right::Admin)?;
+        self.authorizer.authorize_operation(
+            principal,
+            Operation::DESCRIBE,
+            Resource::Cluster,
+            Right::Admin,
+        )?;
         let users = &self.node.shared_member_view()?.access.users;
         if names.is_empty() {
             names

@@ -8,15 +8,19 @@ use highwater_proto::v1;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use super::authorizer::audit_queue::{AuditEvent, Count};
-use super::{BatchOrigin, CallError, Service};
-use crate::access::rights::Operation;
+use super::authorizer::Authorizer;
+use super::authorizer::audit::AUDIT_TOPIC;
+use super::authorizer::audit_queue::{AuditEvent, AuditQueue, Count};
+use super::produce::ProduceService;
+use super::wiring::Shared;
+use super::{BatchOrigin, CallError};
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::Node;
+use crate::env::Clock;
 use crate::error::BrokerError;
+use crate::metrics::Metrics;
 use crate::net::{ByteBudget, LogThrottle, wait_until_set};
 
-/// The audit topic. Clients cannot write to it.
-pub(crate) const AUDIT_TOPIC: &str = "__audit";
 /// The retention of the audit topic: 90 days.
 const RETENTION_MS: &str = "7776000000";
 const REPLICAS_MAX: u32 = 3;
@@ -40,36 +44,33 @@ struct Entry<'a> {
     times: u64,
 }
 
-impl Service {
-    /// Queues an event for the topic.
-    pub(super) fn record_event(&self, event: AuditEvent) {
-        if !self.audit.record(self.clock.wall_ms(), event) {
-            self.metrics.audit_lost(1);
-        }
-    }
+/// Publishes the events that the authorizer has queued.
+pub(crate) struct AuditWriter {
+    node: Node,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    audit_queue: Arc<AuditQueue>,
+    authorizer: Arc<Authorizer>,
+    produce: Arc<ProduceService>,
+}
 
-    /// Records a change to users or permissions. `on` names a user or the cluster.
-    pub(crate) fn audit_change(&self, caller: &Principal, on: String, change: String) {
-        if self.auth_state() != v1::AuthState::Open {
-            let event = AuditEvent::new(caller, Operation::ALTER, Resource::Cluster, None);
-            self.record_event(event.with_change(on, change));
-        }
-    }
-
-    /// Audits wrong credentials that `auth observe` accepted as an anonymous caller.
-    /// `user` is the name that they claimed, if any.
-    pub(crate) fn audit_tolerated_login(&self, user: &str, host: &str, call: &'static str) {
-        if self.auth_state() == v1::AuthState::Observe {
-            let why = "'auth on' would reject these credentials".to_owned();
-            self.audit_failed_login(user, host, call, &BrokerError::NotAuthenticated { why });
-        }
+impl AuditWriter {
+    pub(super) fn new(shared: &Shared, produce: &Arc<ProduceService>) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            clock: Arc::clone(&shared.clock),
+            metrics: Arc::clone(&shared.metrics),
+            audit_queue: Arc::clone(&shared.audit_queue),
+            authorizer: Arc::clone(&shared.authorizer),
+            produce: Arc::clone(produce),
+        })
     }
 
     /// Writes events as they occur and repeat counts once per interval, until shutdown.
     pub(crate) async fn run_audit_writer(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         tokio::select! {
             () = self.write_audit_forever() => {}
-            () = wait_until_set(&mut closing) => self.metrics.audit_lost(self.audit.len() as u64),
+            () = wait_until_set(&mut closing) => self.metrics.audit_lost(self.audit_queue.len() as u64),
         }
     }
 
@@ -85,47 +86,50 @@ impl Service {
             }
             let remaining = interval_end.saturating_sub(self.clock.monotonic());
             if remaining.is_zero() {
-                self.audit.queue_counts(true);
+                self.audit_queue.queue_counts(true);
                 interval_end = self.clock.monotonic() + REPEAT_INTERVAL;
-            } else if tokio::time::timeout(remaining, self.audit.queued.notified()).await.is_ok() {
+            } else if tokio::time::timeout(remaining, self.audit_queue.queued.notified())
+                .await
+                .is_ok()
+            {
                 tokio::time::sleep(LINGER).await;
             }
         }
     }
 
     /// Writes everything that this node has recorded so far, including repeat counts.
-    pub(crate) async fn flush_audit(&self, principal: &Principal) -> Result<(), CallError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(AUDIT_TOPIC))?;
+    pub(crate) async fn flush(&self, principal: &Principal) -> Result<(), CallError> {
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(AUDIT_TOPIC))?;
         self.write_audit_queue_and_counts().await
     }
 
     /// Writes the pending records at shutdown, while the node can still reach the topic. Gives up
     /// after [`STOP_FLUSH_MAX`].
-    pub(crate) async fn flush_audit_before_stopping(&self) {
+    pub(crate) async fn flush_before_stopping(&self) {
         let flushed = tokio::time::timeout(STOP_FLUSH_MAX, self.write_audit_queue_and_counts());
         if !matches!(flushed.await, Ok(Ok(()))) {
-            self.audit.queue_counts(true);
-            let records = self.audit.len();
+            self.audit_queue.queue_counts(true);
+            let records = self.audit_queue.len();
             tracing::warn!(records, "cannot write audit records to {AUDIT_TOPIC} before stopping");
         }
     }
 
     async fn write_audit_queue_and_counts(&self) -> Result<(), CallError> {
         self.write_audit_queue().await?;
-        self.audit.queue_counts(false);
+        self.audit_queue.queue_counts(false);
         // If this call is cancelled, the background task writes the counts.
-        self.audit.queued.notify_one();
+        self.audit_queue.queued.notify_one();
         self.write_audit_queue().await
     }
 
     /// Writes at least the records that are queued now.
     async fn write_audit_queue(&self) -> Result<(), CallError> {
-        let _writer = self.audit.writer.lock().await;
-        let mut remaining = self.audit.len();
+        let _writer = self.audit_queue.writer.lock().await;
+        let mut remaining = self.audit_queue.len();
         while remaining > 0 {
-            let records = self.audit.peek();
+            let records = self.audit_queue.peek();
             self.write_audit_batch(&records).await?;
-            self.audit.pop(records.len());
+            self.audit_queue.pop(records.len());
             remaining = remaining.saturating_sub(records.len());
         }
         Ok(())
@@ -133,7 +137,8 @@ impl Service {
 
     async fn write_audit_batch(&self, records: &[(AuditEvent, Count)]) -> Result<(), CallError> {
         self.create_audit_topic().await?;
-        let in_flight = &self.forwarded_in_flight(Arc::new(ByteBudget::new(IN_FLIGHT_BYTES)));
+        let in_flight =
+            &self.produce.forwarded_in_flight(Arc::new(ByteBudget::new(IN_FLIGHT_BYTES)));
         let mut builder = BatchBuilder::new(Compression::None);
         for (event, Count { times, last_ms: time_ms }) in records {
             let entry = Entry { time_ms: *time_ms, node: self.node.id(), event, times: *times };
@@ -144,7 +149,8 @@ impl Service {
         let batch = builder.build().map_err(BrokerError::from)?;
         let (topic, partition) = (AUDIT_TOPIC.to_owned(), Some(0));
         let request = v1::ProduceRequest { topic, partition, batch, ..Default::default() };
-        let write = || self.produce_at_leader(in_flight, request.clone(), BatchOrigin::Internal);
+        let write =
+            || self.produce.produce_at_leader(in_flight, request.clone(), BatchOrigin::Internal);
         self.node.retry_at_leader(write).await.map(drop)
     }
 

@@ -5,10 +5,11 @@
 
 use highwater_proto::v1::AuthState;
 
+use super::Authenticator;
 use crate::error::BrokerError;
-use crate::service::{NodeId, Service};
+use crate::service::NodeId;
 
-impl Service {
+impl Authenticator {
     /// Fails unless `sender` may forward calls from its admin socket to this node.
     /// `is_certified` means that the sender's TLS certificate confirms its ID.
     pub(crate) fn admit_admin_call_for_node(

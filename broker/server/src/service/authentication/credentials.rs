@@ -4,14 +4,13 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use highwater_proto::v1::AuthState;
 
+use super::Authenticator;
 use super::passwords::WRONG_PASSWORD;
 use crate::access::{AuthMethod, Principal, secrets};
 use crate::error::BrokerError;
 use crate::net::Connection;
-use crate::service::Service;
-use crate::service::authorizer::audit_queue::AuditEvent;
 
-impl Service {
+impl Authenticator {
     /// Authenticates a gRPC or HTTP request by its connection and its `Authorization` header.
     pub(crate) async fn authenticate_request(
         &self,
@@ -23,7 +22,8 @@ impl Service {
         if !connection.is_admin_socket && (authorization.is_some() || connection.user.is_some()) {
             self.node.check_confirmed()?;
         }
-        let is_needed = !connection.is_admin_socket && self.access().state() != AuthState::Open;
+        let is_needed =
+            !connection.is_admin_socket && self.authorizer.access().state() != AuthState::Open;
         let Some(authorization) = authorization.filter(|_| is_needed) else {
             return self.authenticate_connection(connection, call);
         };
@@ -31,11 +31,11 @@ impl Service {
             self.authenticate_header(connection, authorization).await.inspect_err(|error| {
                 let basic_user = parse_basic_auth(authorization).map(|(user, _)| user);
                 let user = basic_user.as_deref().or(connection.user.as_deref()).unwrap_or_default();
-                self.audit_failed_login(user, &connection.host, call, error);
+                self.authorizer.audit_failed_login(user, &connection.host, call, error);
             })?;
         if *principal.auth_method() == AuthMethod::Anonymous {
             let user = parse_basic_auth(authorization).map(|(user, _)| user).unwrap_or_default();
-            self.audit_tolerated_login(&user, &connection.host, call);
+            self.authorizer.audit_tolerated_login(&user, &connection.host, call);
         }
         self.admit_connection(connection, principal, call)
     }
@@ -50,7 +50,7 @@ impl Service {
             return Ok(Principal::authenticated("local", AuthMethod::AdminSocket).with_call(call));
         }
         let principal = match &connection.user {
-            Some(user) if self.access().state() != AuthState::Open => {
+            Some(user) if self.authorizer.access().state() != AuthState::Open => {
                 Principal::authenticated(user, AuthMethod::Certificate)
             }
             _ => Principal::anonymous(),
@@ -66,28 +66,13 @@ impl Service {
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
         let principal = principal.with_host(&connection.host).with_call(call);
-        self.take_connection_slot(&principal, &connection.slot)?;
+        self.quotas.take_connection_slot(&principal, &connection.slot)?;
         Ok(principal)
     }
 
     /// Whether a password, key or token is accepted on a connection.
     pub(crate) fn accepts_secrets(&self, connection: &Connection) -> bool {
         connection.is_private || self.config.auth.takes_plain_secrets
-    }
-
-    /// Counts and audits a rejected or throttled login. Other errors, such as an outage, are not
-    /// the client's fault and are ignored.
-    pub(crate) fn audit_failed_login(
-        &self,
-        user: &str,
-        host: &str,
-        call: &'static str,
-        error: &BrokerError,
-    ) {
-        if matches!(error, BrokerError::NotAuthenticated { .. } | BrokerError::Overloaded { .. }) {
-            self.metrics.denied("proof");
-            self.record_event(AuditEvent::failed_login(user, host, call, error.to_string()));
-        }
     }
 
     /// Checks an `Authorization` header. A client certificate must name the same user.
@@ -152,13 +137,13 @@ impl Service {
                 Ok(Principal::authenticated(&it.user, AuthMethod::Token(it.expires_at_ms)))
             }
             Ok(Err(error)) => self.reject_credentials(&error.to_string()),
-            Err(outage) if self.access().state() == AuthState::On => Err(outage),
+            Err(outage) if self.authorizer.access().state() == AuthState::On => Err(outage),
             Err(outage) => self.reject_credentials(&outage.to_string()),
         }
     }
 
     fn authenticate_key(&self, user: Option<&str>, key: &str) -> Result<Principal, BrokerError> {
-        let access = self.access();
+        let access = self.authorizer.access();
         let found = secrets::split_key(key).and_then(|(id, secret)| {
             let (owner, key) = access.users.key(id)?;
             secrets::verify_key(key, secret, self.clock.wall_ms()).then_some((owner, key))
@@ -173,10 +158,10 @@ impl Service {
 
     /// Handles invalid credentials: an error under `auth on`, otherwise an anonymous principal.
     fn reject_credentials(&self, why: &str) -> Result<Principal, BrokerError> {
-        if self.access().state() == AuthState::On {
+        if self.authorizer.access().state() == AuthState::On {
             return Err(BrokerError::NotAuthenticated { why: why.to_owned() });
         }
-        self.log_observed_denial(why);
+        self.authorizer.log_observed_denial(why);
         Ok(Principal::anonymous())
     }
 }

@@ -6,18 +6,19 @@ use highwater_proto::internal::ScramImage;
 use highwater_proto::v1::AuthState;
 use tokio::sync::Semaphore;
 
+use super::Authenticator;
 use crate::access::attempts::{self, Attempt, Attempts, Method, TooManyAttempts};
 use crate::access::password_cache::PasswordCache;
 use crate::access::secrets::{self, Hash, Scram};
 use crate::access::{Access, AuthMethod, Principal};
 use crate::error::BrokerError;
 use crate::net::Connection;
-use crate::service::Service;
+use crate::service::run_blocking;
 
 pub(super) const WRONG_PASSWORD: &str = "invalid user name or password";
 
 /// The state of a node's password checks.
-pub(in crate::service) struct Passwords {
+pub(super) struct Passwords {
     attempts: Attempts,
     cache: PasswordCache,
     /// One permit for each thread that may hash a password.
@@ -26,13 +27,13 @@ pub(in crate::service) struct Passwords {
 
 impl Passwords {
     /// Hashing may use half as many threads as the runtime has.
-    pub(in crate::service) fn new(runtime_threads: usize) -> Self {
+    pub(super) fn new(runtime_threads: usize) -> Self {
         let hashers = Arc::new(Semaphore::new((runtime_threads / 2).max(1)));
         Self { attempts: Attempts::default(), cache: PasswordCache::new(), hashers }
     }
 }
 
-impl Service {
+impl Authenticator {
     /// Checks a cleartext password. Returns `None` if it is wrong.
     pub(super) async fn check_password(
         &self,
@@ -42,7 +43,7 @@ impl Service {
     ) -> Result<Option<Principal>, BrokerError> {
         let cache = &self.passwords.cache;
         let current = || {
-            let access = self.access();
+            let access = self.authorizer.access();
             (cache.fingerprint(user, password, access.users.get(user)), access)
         };
         let (fingerprint, access) = current();
@@ -82,7 +83,7 @@ impl Service {
         hash: Hash,
         message: &str,
     ) -> Result<(Scram, String), BrokerError> {
-        let access = self.access();
+        let access = self.authorizer.access();
         Scram::begin(hash, message, |user| access.users.get(user))
             .map_err(|error| BrokerError::NotAuthenticated { why: error.to_string() })
     }
@@ -96,7 +97,7 @@ impl Service {
         message: &str,
     ) -> Result<(String, Principal), BrokerError> {
         let attempt = self.begin_attempt(Method::Scram, &scram.user, connection).await?;
-        let access = self.access();
+        let access = self.authorizer.access();
         // The client may have delayed its response to the challenge until after a password change.
         let is_current = access.users.get(&scram.user).is_some_and(|it| scram.is_current(it));
         match scram.finish(message) {
@@ -117,7 +118,7 @@ impl Service {
         connection: &Connection,
     ) -> Result<Attempt, BrokerError> {
         // Until authentication is enforced a password protects nothing.
-        if self.access().state() != AuthState::On {
+        if self.authorizer.access().state() != AuthState::On {
             return Ok(Attempt::default());
         }
         let attempt = self.passwords.attempts.begin(&*self.clock, method, user, &connection.host);
@@ -148,7 +149,7 @@ impl Service {
             return Ok(false);
         }
         let permit = Arc::clone(&self.passwords.hashers).acquire_owned().await;
-        self.run_blocking("checking a password", move || {
+        run_blocking(&self.tasks, "checking a password", move || {
             // The work continues if the request is cancelled, so it holds the permit.
             let _permit = permit;
             Ok(secrets::verify_password(&user.unwrap_or_default(), &password))

@@ -17,13 +17,13 @@ use ring::digest;
 use serde::Deserialize;
 use tokio::sync::{Notify, watch};
 
+use super::Authenticator;
 use crate::access::tokens::{ExpectedClaims, Identity, KeySet, Token, TokenError};
 use crate::cluster::StartError;
 use crate::config::{Config, OidcSection};
 use crate::env::Clock;
 use crate::error::{BrokerError, read_advice};
 use crate::net::{Fetcher, wait_until_set};
-use crate::service::Service;
 
 /// Interval between refreshes while every token has a known key.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
@@ -259,7 +259,7 @@ fn read_token(path: &Path) -> Result<HeaderValue, String> {
     Ok(header)
 }
 
-impl Service {
+impl Authenticator {
     /// Keeps the identity provider's keys current, until shutdown.
     pub(crate) async fn run_key_refresher(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         let Some(provider) = &self.provider else { return };

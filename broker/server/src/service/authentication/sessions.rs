@@ -12,11 +12,12 @@ use highwater_proto::internal::edit_access::Edit;
 use highwater_proto::internal::session_image::Credential;
 use highwater_proto::v1::AuthState;
 
+use super::Authenticator;
 use super::passwords::WRONG_PASSWORD;
 use crate::access::{AuthMethod, Principal, secrets};
 use crate::error::BrokerError;
 use crate::net::Connection;
-use crate::service::{Service, TLS_REQUIRED};
+use crate::service::TLS_REQUIRED;
 
 /// The feature level from which the metadata holds sessions.
 const SESSIONS_LEVEL: u32 = 6;
@@ -30,10 +31,11 @@ pub(crate) struct NewSession {
     pub(crate) lifetime: Duration,
 }
 
-impl Service {
+impl Authenticator {
     /// Whether users can log in: authentication is in use, and no node is too old for sessions.
     pub(crate) fn offers_sessions(&self) -> bool {
-        self.auth_state() != AuthState::Open && self.node.feature_level() >= SESSIONS_LEVEL
+        self.authorizer.auth_state() != AuthState::Open
+            && self.node.feature_level() >= SESSIONS_LEVEL
     }
 
     /// Starts a session. `secret` is the password or an API key of `user`; without a user, it is an
@@ -70,12 +72,16 @@ impl Service {
                 return reject(WRONG_PASSWORD);
             }
         };
-        self.throttle_request(&principal, None).await?;
+        self.quotas.throttle_request(&principal, None).await?;
         let (secret, user) = (secrets::new_secret(), principal.name().to_owned());
         let secret_hash = secrets::hash_secret(&secret);
         let session = SessionImage { secret_hash, user, created_at_ms, expires_at_ms, credential };
         self.node.edit_access(Edit::StartSession(session)).await?;
-        self.audit_change(&principal, principal.to_string(), "logged in to the console".to_owned());
+        self.authorizer.audit_change(
+            &principal,
+            principal.to_string(),
+            "logged in to the console".to_owned(),
+        );
         let lifetime =
             Duration::from_millis((expires_at_ms - created_at_ms).try_into().unwrap_or(0));
         Ok(NewSession { secret, lifetime })
@@ -102,7 +108,7 @@ impl Service {
     }
 
     fn session_user(&self, secret_hash: &[u8]) -> Option<Principal> {
-        let access = self.access();
+        let access = self.authorizer.access();
         let session = access.sessions.get(secret_hash, self.clock.wall_ms())?;
         let method = match &session.credential {
             Some(Credential::StoredKey(stored_key)) => AuthMethod::Password(stored_key.clone()),
@@ -110,14 +116,18 @@ impl Service {
             None => AuthMethod::Token(session.expires_at_ms),
         };
         let principal = Principal::authenticated(&session.user, method).with_session(secret_hash);
-        self.is_credential_valid(&access, &principal).then_some(principal)
+        self.authorizer.is_credential_valid(&access, &principal).then_some(principal)
     }
 
     /// Ends the principal's own session on every node, if it has one.
     pub(crate) async fn log_out(&self, principal: &Principal) -> Result<(), BrokerError> {
         let Some(secret_hash) = principal.session() else { return Ok(()) };
         self.node.edit_access(Edit::EndSession(secret_hash.to_vec().into())).await?;
-        self.audit_change(principal, principal.to_string(), "logged out of the console".to_owned());
+        self.authorizer.audit_change(
+            principal,
+            principal.to_string(),
+            "logged out of the console".to_owned(),
+        );
         Ok(())
     }
 }

@@ -4,9 +4,9 @@
 
 use highwater_proto::v1::AuthState;
 
+use super::Authorizer;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
-use crate::service::Service;
 
 /// Something that a user can see or change. Each holds the name of its resource.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +39,7 @@ impl Action<'_> {
     }
 }
 
-impl Service {
+impl Authorizer {
     /// Whether `principal` has the permissions for `action`. Records nothing.
     pub(crate) fn permits(&self, principal: &Principal, action: Action<'_>) -> bool {
         use Operation as Op;

@@ -1,12 +1,12 @@
 //! Authorization of administrative changes, against current metadata (ADR 29).
 
+use super::Authorizer;
 use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right, authorization};
 use crate::cluster::Node;
 use crate::error::BrokerError;
-use crate::service::Service;
 
-impl Service {
+impl Authorizer {
     /// Authorizes an administrative change, and returns the node handle through which to make it.
     ///
     /// The check sees every revocation that completed before this call. The state machine repeats
@@ -24,5 +24,12 @@ impl Service {
         }
         self.authorize_operation(principal, operation, resource, Right::Admin)?;
         Ok(self.node.authorized_by(authorization(principal, operation, resource)))
+    }
+
+    pub(in crate::service) async fn authorize_on_cluster(
+        &self,
+        principal: &Principal,
+    ) -> Result<Node, BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await
     }
 }

@@ -151,12 +151,7 @@ impl AuditEvent {
     }
 
     /// A failed login.
-    pub(in crate::service) fn failed_login(
-        user: &str,
-        host: &str,
-        call: &'static str,
-        why: String,
-    ) -> Self {
+    pub(super) fn failed_login(user: &str, host: &str, call: &'static str, why: String) -> Self {
         Self {
             category: Category::Unauthenticated,
             user: truncated(user.to_owned()),

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use highwater_proto::internal::RightImage;
 use highwater_proto::v1::AuthState;
 
+use super::Authorizer;
 use super::audit_queue::AuditEvent;
 use super::topics::audited_operation;
 use crate::access::rights::{self, Operation};
 use crate::access::{Access, AuthMethod, Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::internal_topics::is_internal;
-use crate::service::Service;
 
 /// The maximum number of topics in one stream's cache.
 const CACHED_TOPICS_MAX: usize = 64;
@@ -33,7 +33,7 @@ pub(crate) struct PublishCache {
     topics: BTreeSet<Box<str>>,
 }
 
-impl Service {
+impl Authorizer {
     /// Checks the permission to publish to `topic`, using and filling a stream's cache.
     pub(in crate::service) fn authorize_batch(
         &self,
@@ -234,6 +234,10 @@ impl Service {
             true => Err(BrokerError::NotAuthenticated { why: CREDENTIALS_REQUIRED.to_owned() }),
             false => Ok(()),
         }
+    }
+
+    pub(crate) fn auth_state(&self) -> AuthState {
+        self.node.shared_view().access.state()
     }
 }
 

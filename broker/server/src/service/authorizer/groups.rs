@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use highwater_proto::v1;
 
+use super::Authorizer;
 use crate::access::{Principal, Resource};
 use crate::groups::classic::consumer::{self, CONSUMER};
 use crate::groups::{DescribedGroup, MemberProtocol, dead_letter_topic_of};
-use crate::service::Service;
 
-impl Service {
+impl Authorizer {
     /// Returns a predicate for the topics that `principal` may see. It decides each topic once, so
     /// it must not outlive the request.
     pub(in crate::service) fn topic_filter(

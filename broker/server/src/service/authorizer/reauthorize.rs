@@ -1,8 +1,8 @@
 //! Authorization of requests that wait: long polls, and requests that a quota delays.
 
+use super::Authorizer;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::service::Service;
 
 /// The error of a request whose access changed while it waited. A retry shows what is missing.
 pub(in crate::service) fn access_changed() -> BrokerError {
@@ -10,7 +10,7 @@ pub(in crate::service) fn access_changed() -> BrokerError {
     BrokerError::NotReady { why }
 }
 
-impl Service {
+impl Authorizer {
     /// Repeats a check that passed before a wait. Under `auth observe` it records no second denial.
     pub(in crate::service) fn reauthorize(
         &self,

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use highwater_proto::v1::AuthState;
 
+use super::Authorizer;
 use crate::access::{Access, AuthMethod, Principal, Resource, Right, secrets};
 use crate::error::BrokerError;
-use crate::service::Service;
 
 /// Interval between two checks of a long-running call's credentials and permissions.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-impl Service {
+impl Authorizer {
     /// Fails with a retriable error while this node's copy of users and permissions may be stale.
     /// The admin socket is exempt, because it does not depend on them.
     pub(crate) fn check_access_is_current(&self, principal: &Principal) -> Result<(), BrokerError> {

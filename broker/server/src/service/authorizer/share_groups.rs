@@ -2,15 +2,15 @@
 //!
 //! Kafka's tools cannot grant a permission on a queue, so none is required. A deny rule still wins.
 
+use super::Authorizer;
 use super::checks::decide;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::TopicView;
 use crate::error::BrokerError;
-use crate::service::Service;
-use crate::service::share::queues::{find_queue, own_queue_name};
+use crate::service::share_queues::{find_queue, own_queue_name};
 
-impl Service {
+impl Authorizer {
     /// Fails if a deny rule forbids `operation` on a queue.
     pub(in crate::service) fn check_queue_not_denied(
         &self,

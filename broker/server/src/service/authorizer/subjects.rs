@@ -2,11 +2,11 @@
 
 use highwater_proto::v1::AuthState;
 
+use super::Authorizer;
 use super::audit_queue::AuditEvent;
 use crate::access::rights::{ANY, Operation};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::service::Service;
 
 /// The resource that stands for the whole registry. Only a rule for every subject matches it.
 const ALL_SUBJECTS: Resource<'static> = Resource::Subject(ANY);
@@ -22,7 +22,7 @@ pub(in crate::service) enum SubjectAction {
     Manage,
 }
 
-impl Service {
+impl Authorizer {
     /// Fails unless `principal` may do `action`, whether or not the subject exists.
     pub(in crate::service) fn authorize_subject(
         &self,

@@ -3,12 +3,13 @@
 //! They are those of Kafka's controller, so that imported ACLs keep their meaning. The `admin`
 //! permission on a topic grants all of them.
 
+use super::Authorizer;
 use super::checks::decide;
 use crate::access::rights::Operation;
 use crate::access::{Access, Principal, Resource, Right};
 use crate::cluster::Node;
 use crate::error::BrokerError;
-use crate::service::{Service, is_internal};
+use crate::service::is_internal;
 
 /// The `call` of a principal that uses the Kafka protocol.
 pub(crate) const KAFKA_CALL: &str = "Kafka";
@@ -23,7 +24,7 @@ pub(in crate::service) struct Grant {
     pub(in crate::service) is_cluster_wide: bool,
 }
 
-impl Service {
+impl Authorizer {
     /// Authorizes `operations` on a topic, or else the first of them on the cluster. As in Kafka,
     /// CREATE and DELETE on the cluster apply to every topic, even one with a deny rule.
     pub(in crate::service) async fn authorize_on_topic_or_cluster(

@@ -5,22 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
 
+use super::BackupService;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::QUEUES_MAX;
 use crate::error::BrokerError;
 use crate::groups::OFFSETS_TOPIC;
 use crate::schedules::SCHEDULES_TOPIC;
 use crate::schemas::SCHEMAS_TOPIC;
-use crate::service::Service;
 
-impl Service {
+impl BackupService {
     /// Lists the limits that a restore would exceed. Requires `see` on the cluster.
     pub(crate) async fn check_capacity(
         &self,
         principal: &Principal,
         mut request: v1::CheckCapacityRequest,
     ) -> Result<v1::CheckCapacityResponse, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         self.node.confirm_metadata().await?;
         let (view, config) = (self.node.shared_view(), &self.config);
         // Internal topics are created on first use, and count too.
@@ -57,7 +57,7 @@ impl Service {
         if groups.is_empty() {
             return Ok((0, 0));
         }
-        let listed = self.gather_listings().await?;
+        let listed = self.group_service.gather_listings().await?;
         if !listed.failures.is_empty() {
             return Err(BrokerError::NotReady { why: listed.failures.join("; ") });
         }

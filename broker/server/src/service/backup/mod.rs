@@ -3,25 +3,54 @@
 mod capacity;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use highwater_proto::v1;
 
-use super::{Service, wire_offset};
+use super::authorizer::Authorizer;
+use super::groups::GroupService;
+use super::wiring::Shared;
+use super::{run_blocking, wire_offset};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::Node;
+use crate::config::Config;
+use crate::env::Tasks;
 use crate::error::BrokerError;
+use crate::transactions::Transactions;
 
 /// The most open and aborted transactions in a cut, which keeps a response below 4 MiB.
 const UNCOMMITTED_MAX: usize = 100_000;
 
-impl Service {
+/// Takes a backup's cut, and checks the capacity for a restore.
+pub(crate) struct BackupService {
+    node: Node,
+    tasks: Tasks,
+    config: Arc<Config>,
+    transactions: Transactions,
+    authorizer: Arc<Authorizer>,
+    group_service: Arc<GroupService>,
+}
+
+impl BackupService {
+    pub(super) fn new(shared: &Shared, group_service: &Arc<GroupService>) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            tasks: shared.tasks.clone(),
+            config: Arc::clone(&shared.config),
+            transactions: shared.transactions.clone(),
+            authorizer: Arc::clone(&shared.authorizer),
+            group_service: Arc::clone(group_service),
+        })
+    }
+
     /// Pauses a coordinator on this node. That delays every user, so it requires `admin cluster`.
     pub(crate) async fn pause_commits(
         &self,
         principal: &Principal,
         request: v1::PauseCommitsRequest,
     ) -> Result<v1::PauseCommitsResponse, BrokerError> {
-        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
+        self.authorizer.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
         self.transactions.pause_commits(request).await
     }
 
@@ -30,7 +59,7 @@ impl Service {
         principal: &Principal,
         request: v1::ResumeCommitsRequest,
     ) -> Result<v1::ResumeCommitsResponse, BrokerError> {
-        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
+        self.authorizer.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
         self.transactions.resume_commits(request).await
     }
 
@@ -40,7 +69,7 @@ impl Service {
         principal: &Principal,
         request: v1::GetPartitionCutRequest,
     ) -> Result<v1::GetPartitionCutResponse, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
         let route = || self.node.route(&request.topic, &request.topic_id, request.partition);
         if !matches!(route(), Ok(_) | Err(BrokerError::NotLeader { .. })) {
             // Another node may only just have created the partition.
@@ -62,7 +91,8 @@ impl Service {
                     BrokerError::NotReady { why: format!("cannot list aborted records: {error}") }
                 })
             };
-            uncommitted = self.run_blocking("listing aborted transactions", aborted).await?;
+            uncommitted =
+                run_blocking(&self.tasks, "listing aborted transactions", aborted).await?;
             let open = open.into_iter().filter(|it| it.first_offset < end);
             uncommitted.extend(open.map(|it| (it.producer.id, it.first_offset..end)));
         }

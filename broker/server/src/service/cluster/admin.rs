@@ -6,12 +6,10 @@ use std::path::Path;
 
 use highwater_proto::v1;
 
-use super::visible::count;
-use crate::access::rights::Operation;
+use super::ClusterService;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::Node;
 use crate::error::BrokerError;
-use crate::service::{NodeId, Service};
+use crate::service::{NodeId, count};
 
 /// This node's data directory.
 pub(crate) struct LogDir<'a> {
@@ -20,13 +18,13 @@ pub(crate) struct LogDir<'a> {
     pub(crate) sizes: Vec<(String, Vec<(i32, i64)>)>,
 }
 
-impl Service {
+impl ClusterService {
     pub(crate) async fn reassign_partition(
         &self,
         principal: &Principal,
         request: v1::ReassignPartitionRequest,
     ) -> Result<(), BrokerError> {
-        let node = self.authorize_on_cluster(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         let v1::ReassignPartitionRequest { topic, partition, node_ids, replace_node_ids } = request;
         node.reassign_partition(&topic, partition, node_ids, replace_node_ids).await
     }
@@ -36,7 +34,7 @@ impl Service {
         principal: &Principal,
         node_id: NodeId,
     ) -> Result<(), BrokerError> {
-        self.authorize_on_cluster(principal).await?.add_node(node_id).await
+        self.authorizer.authorize_on_cluster(principal).await?.add_node(node_id).await
     }
 
     pub(crate) async fn remove_node(
@@ -44,7 +42,7 @@ impl Service {
         principal: &Principal,
         node_id: NodeId,
     ) -> Result<(), BrokerError> {
-        self.authorize_on_cluster(principal).await?.remove_node(node_id).await
+        self.authorizer.authorize_on_cluster(principal).await?.remove_node(node_id).await
     }
 
     /// Lists the replicas of a partition, or of the metadata if no topic is named, and recovers
@@ -57,10 +55,10 @@ impl Service {
         let v1::RecoverRequest { topic, partition, from_node_id } = request;
         let node = if topic.is_empty() {
             // The metadata group has lost its majority, so nothing can confirm this node's view.
-            self.authorize(principal, Right::Admin, Resource::Cluster)?;
+            self.authorizer.authorize(principal, Right::Admin, Resource::Cluster)?;
             self.node.clone()
         } else {
-            self.authorize_on_cluster(principal).await?
+            self.authorizer.authorize_on_cluster(principal).await?
         };
         node.recover(&topic, partition, from_node_id).await
     }
@@ -71,10 +69,10 @@ impl Service {
         principal: &Principal,
         execute: bool,
     ) -> Result<v1::RebalanceResponse, BrokerError> {
-        let node = self.authorize_on_cluster(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         let (moves, started) = node.rebalance(execute).await?;
         let moves = moves.into_iter().map(|planned| v1::PlannedMove {
-            topic: self.reported_name(principal, &planned.topic),
+            topic: self.authorizer.reported_name(principal, &planned.topic),
             partition: planned.partition,
             from_node_ids: planned.from,
             to_node_ids: planned.to,
@@ -85,14 +83,10 @@ impl Service {
     /// The sizes of all replicas on this node. As in Kafka, DESCRIBE on the cluster is enough to
     /// list every topic here; tools for capacity planning rely on that.
     pub(crate) fn log_dir(&self, principal: &Principal) -> Result<LogDir<'_>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
-        Ok(LogDir { path: &self.config.node.data_dir, sizes: self.local_replica_sizes() })
-    }
-
-    pub(super) async fn authorize_on_cluster(
-        &self,
-        principal: &Principal,
-    ) -> Result<Node, BrokerError> {
-        self.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
+        Ok(LogDir {
+            path: &self.config.node.data_dir,
+            sizes: self.partitions.local_replica_sizes(),
+        })
     }
 }

@@ -7,10 +7,10 @@ use std::ops::RangeInclusive;
 
 use highwater_proto::v1;
 
+use super::ClusterService;
 use crate::access::{Principal, Resource};
 use crate::cluster::FEATURE_LEVEL;
 use crate::error::BrokerError;
-use crate::service::Service;
 
 /// The name of the cluster's own feature level.
 const HIGHWATER_VERSION: &str = "highwater.version";
@@ -90,7 +90,7 @@ pub(crate) enum FeatureUpdateError {
     Broker(#[from] BrokerError),
 }
 
-impl Service {
+impl ClusterService {
     pub(crate) fn features(&self) -> Features {
         Features::at_level(self.node.shared_view().feature_level)
     }
@@ -100,11 +100,11 @@ impl Service {
         principal: &Principal,
         request: v1::FinalizeUpgradeRequest,
     ) -> Result<v1::FinalizeUpgradeResponse, BrokerError> {
-        let node = self.authorize_on_cluster(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         let (from, to) = node.finalize(request.validate_only).await?;
         if from != to && !request.validate_only {
             let change = format!("feature level {from} -> {to}");
-            self.audit_change(principal, Resource::Cluster.to_string(), change);
+            self.authorizer.audit_change(principal, Resource::Cluster.to_string(), change);
         }
         Ok(v1::FinalizeUpgradeResponse { previous_feature_level: from, feature_level: to })
     }
@@ -115,7 +115,7 @@ impl Service {
         principal: &Principal,
         levels: &[(String, i16)],
     ) -> Result<(), FeatureUpdateError> {
-        let node = self.authorize_on_cluster(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         let features = Features::at_level(node.shared_member_view()?.feature_level);
         let checked =
             levels.iter().try_for_each(|(name, level)| features.check_level(name, *level));

@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use highwater_proto::v1::AuthState;
 
+use super::ClusterService;
 use crate::config::TlsStage;
 use crate::error::BrokerError;
-use crate::service::access::users::invalid;
-use crate::service::{NodeId, Service};
+use crate::service::NodeId;
+use crate::service::error::invalid;
 
 /// How long `auth on` waits to learn the mode of a node that has just started. It exceeds the
 /// longest reconnect backoff.
 const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(2);
 const RECONNECT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-impl Service {
+impl ClusterService {
     /// Returns the last known stage of every member; `None` if it has not responded yet.
     fn tls_stages(&self) -> BTreeMap<NodeId, Option<TlsStage>> {
         let peers = self.peer_stages.snapshot();
@@ -52,7 +53,7 @@ impl Service {
     pub(in crate::service) fn weak_tls_notice(&self) -> Option<String> {
         self.tls_stages().into_values().flatten().find(|stage| stage.is_transitional())?;
         let nodes = self.nodes_accepting_plaintext()?;
-        let risk = match self.auth_state() {
+        let risk = match self.authorizer.auth_state() {
             AuthState::On => ", which bypasses authorization",
             _ => "",
         };
@@ -76,12 +77,12 @@ impl Service {
             let _ = tokio::time::timeout(RECONNECT_WAIT_MAX, reconnected).await;
         }
         let Some(nodes) = self.nodes_accepting_plaintext() else { return Ok(()) };
-        invalid(
+        Err(invalid(
             "state",
             format!(
                 "the internal port would bypass authorization: first set internal_tls on every \
                  node, with internal_tls.mode 'require' (docs/security.md); {nodes}"
             ),
-        )
+        ))
     }
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use highwater_proto::{internal, v1};
 
+use super::ClusterService;
 use crate::access::Principal;
 use crate::cluster::{GroupId, NodeId, PartitionView, ReplicaStates, SharedView, TopicView};
 use crate::error::BrokerError;
-use crate::service::Service;
 use crate::service::error::{CallError, from_peer};
 
 /// How long the target of a transfer has to win its election.
@@ -35,14 +35,14 @@ pub(crate) enum Election {
 /// Outcomes by topic and partition.
 type Elections = Vec<(String, Vec<(i32, Result<Election, CallError>)>)>;
 
-impl Service {
+impl ClusterService {
     /// Transfers the leadership of a partition, and returns the new leader.
     pub(crate) async fn transfer_leadership(
         &self,
         principal: &Principal,
         request: &v1::TransferLeadershipRequest,
     ) -> Result<NodeId, CallError> {
-        self.authorize_on_cluster(principal).await?;
+        self.authorizer.authorize_on_cluster(principal).await?;
         self.node.retry_at_leader(|| self.transfer(request)).await
     }
 
@@ -54,7 +54,7 @@ impl Service {
         wanted: Option<&[(String, Vec<i32>)]>,
         is_unclean: bool,
     ) -> Result<Elections, BrokerError> {
-        self.authorize_on_cluster(principal).await?;
+        self.authorizer.authorize_on_cluster(principal).await?;
         let (view, states) = (self.node.shared_member_view()?, self.node.replica_states());
         let all = || {
             let indexes = |count| (0..).take(count).collect();
@@ -85,7 +85,7 @@ impl Service {
         is_unclean: bool,
         states: &ReplicaStates,
     ) -> Result<Election, CallError> {
-        let topic = self.known_topic(name)?;
+        let topic = self.partitions.known_topic(name)?;
         let found = find_partition(&topic, partition)?;
         let leader = self.node.shared_view().leaders.get(&found.group).map(|(leader, _)| *leader);
         let leader = leader.filter(|leader| self.node.is_connected(*leader));
@@ -114,7 +114,7 @@ impl Service {
 
     /// Transfers leadership, forwarding the request to the current leader if necessary.
     async fn transfer(&self, request: &v1::TransferLeadershipRequest) -> Result<NodeId, CallError> {
-        let topic = self.topic(&request.topic, "", false).await?;
+        let topic = self.partitions.topic(&request.topic, "", false).await?;
         let placement = find_partition(&topic, request.partition)?;
         let to_node_id = request.to_node_id;
         if to_node_id != 0 && !placement.replicas.iter().any(|&(_, node)| node == to_node_id) {

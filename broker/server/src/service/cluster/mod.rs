@@ -8,3 +8,36 @@ mod node_info;
 mod quorum;
 pub(super) mod reassignments;
 pub(super) mod visible;
+
+use std::sync::Arc;
+
+use super::authorizer::Authorizer;
+use super::partitions::PartitionService;
+use super::wiring::Shared;
+use crate::cluster::Node;
+use crate::cluster::peer::PeerCalls;
+use crate::config::Config;
+use crate::net::PeerStages;
+
+/// Describes and administers the cluster.
+pub(crate) struct ClusterService {
+    node: Node,
+    calls: Arc<dyn PeerCalls>,
+    config: Arc<Config>,
+    peer_stages: Arc<PeerStages>,
+    authorizer: Arc<Authorizer>,
+    partitions: Arc<PartitionService>,
+}
+
+impl ClusterService {
+    pub(super) fn new(shared: &Shared, partitions: &Arc<PartitionService>) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            calls: Arc::clone(&shared.calls),
+            config: Arc::clone(&shared.config),
+            peer_stages: Arc::clone(&shared.peer_stages),
+            authorizer: Arc::clone(&shared.authorizer),
+            partitions: Arc::clone(partitions),
+        })
+    }
+}

@@ -7,23 +7,11 @@ use std::sync::Arc;
 use highwater_proto::v1;
 use tokio::sync::watch;
 
-use crate::cluster::{Node, ReadyState};
-use crate::groups::Groups;
-use crate::schedules::Schedules;
-use crate::schemas::Schemas;
-use crate::service::{NodeId, NodeView, Service};
-use crate::transactions::Transactions;
+use super::ClusterService;
+use crate::cluster::ReadyState;
+use crate::service::{NodeId, NodeView};
 
-/// The node and its coordinators, without authorization. See [`Service::internals_for_node`].
-pub(crate) struct Internals<'a> {
-    pub(crate) node: &'a Node,
-    pub(crate) groups: &'a Groups,
-    pub(crate) transactions: &'a Transactions,
-    pub(crate) schedules: &'a Schedules,
-    pub(crate) schemas: &'a Schemas,
-}
-
-impl Service {
+impl ClusterService {
     pub(crate) fn node_id(&self) -> NodeId {
         self.node.id()
     }
@@ -62,7 +50,9 @@ impl Service {
     /// cluster requires authentication.
     pub(crate) async fn warn_about_listeners(self: Arc<Self>, mut ready: watch::Receiver<bool>) {
         if ready.wait_for(|is_ready| *is_ready).await.is_ok() {
-            for warning in self.config.listener_warnings(self.auth_state() == v1::AuthState::On) {
+            for warning in
+                self.config.listener_warnings(self.authorizer.auth_state() == v1::AuthState::On)
+            {
                 tracing::warn!("{warning}");
             }
         }
@@ -73,15 +63,8 @@ impl Service {
         self.node.watch_stopping()
     }
 
-    /// Unchecked access for `rpc/peers/` only. Its callers are other nodes, which authorize a
-    /// client's request before they forward it.
-    pub(crate) fn internals_for_node(&self) -> Internals<'_> {
-        Internals {
-            node: &self.node,
-            groups: &self.groups,
-            transactions: &self.transactions,
-            schedules: &self.schedules,
-            schemas: &self.schemas,
-        }
+    pub(in crate::service) fn live_nodes(&self) -> Vec<NodeId> {
+        let view = self.node.shared_view();
+        view.nodes.keys().copied().filter(|node| self.node.is_alive(*node)).collect()
     }
 }

@@ -2,18 +2,19 @@
 
 use highwater_proto::internal::{DescribeQuorumRequest, DescribeQuorumResponse};
 
+use super::ClusterService;
 use crate::access::{Principal, Resource, Right};
+use crate::service::CallError;
 use crate::service::error::from_peer;
-use crate::service::{CallError, Service};
 
-impl Service {
+impl ClusterService {
     /// The leader, the commit index and the position of every replica of the metadata group. Fails
     /// if no leader can confirm its leadership.
     pub(crate) async fn describe_quorum(
         &self,
         principal: &Principal,
     ) -> Result<DescribeQuorumResponse, CallError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         self.node
             .retry_at_leader(|| async {
                 let leader = self.node.quorum_reporter()?;

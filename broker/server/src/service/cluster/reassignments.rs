@@ -5,12 +5,12 @@
 use futures::{StreamExt, stream};
 use highwater_proto::v1;
 
+use super::ClusterService;
 use super::leadership::find_partition;
-use super::visible::count;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{CONCURRENT_PROPOSALS_MAX, Node, ReassignError, ReplicaSet};
 use crate::error::BrokerError;
-use crate::service::{NodeId, Service, TopicView, replication_factor};
+use crate::service::{NodeId, TopicView, count, replication_factor};
 
 /// A Kafka client's request for one partition.
 pub(crate) struct Reassignment<'a> {
@@ -26,7 +26,7 @@ pub(crate) struct MovingTopic {
     pub(crate) partitions: Vec<(i32, ReplicaSet)>,
 }
 
-impl Service {
+impl ClusterService {
     pub(crate) async fn set_replication_factor(
         &self,
         principal: &Principal,
@@ -34,12 +34,12 @@ impl Service {
     ) -> Result<v1::SetReplicationFactorResponse, BrokerError> {
         let v1::SetReplicationFactorRequest { topic, replication_factor: factor, validate_only } =
             request;
-        let node = self.authorize_on_cluster(principal).await?;
-        let before = replication_factor(&*self.known_topic(&topic)?);
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
+        let before = replication_factor(&*self.partitions.known_topic(&topic)?);
         let changed = node.set_replication_factor(&topic, factor, validate_only).await?;
         if changed > 0 && !validate_only {
             let change = format!("replication factor {before} -> {factor}");
-            self.audit_change(principal, Resource::Topic(&topic).to_string(), change);
+            self.authorizer.audit_change(principal, Resource::Topic(&topic).to_string(), change);
         }
         Ok(v1::SetReplicationFactorResponse { changed_partitions: count(changed) })
     }
@@ -51,7 +51,7 @@ impl Service {
         requests: Vec<Reassignment<'_>>,
         may_change_factor: bool,
     ) -> Result<Vec<Result<(), ReassignError>>, BrokerError> {
-        let node = self.authorize_on_cluster(principal).await?;
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
         // The reassignments in progress may have been started through another node.
         node.confirm_metadata().await?;
         let alter = |request| self.alter_reassignment(principal, &node, request, may_change_factor);
@@ -80,7 +80,7 @@ impl Service {
                 format!("reassignment of partition {number} cancelled")
             }
         };
-        self.audit_change(principal, Resource::Topic(name).to_string(), change);
+        self.authorizer.audit_change(principal, Resource::Topic(name).to_string(), change);
         Ok(())
     }
 
@@ -91,7 +91,7 @@ impl Service {
         principal: &Principal,
         wanted: Option<&[(String, Vec<i32>)]>,
     ) -> Result<Vec<MovingTopic>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         // An empty list tells a tool that it may continue, so it must not come from a stale view.
         self.node.confirm_metadata().await?;
         let view = self.node.shared_member_view()?;

@@ -7,18 +7,19 @@ use futures::{Stream, StreamExt, future};
 use highwater_proto::v1;
 use tokio_stream::wrappers::WatchStream;
 
+use super::ClusterService;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::SharedView;
 use crate::error::BrokerError;
 use crate::service::topic_config::TopicConfig;
-use crate::service::{NodeId, NodeView, PartitionView, ReplicaStates, Service, TopicView};
+use crate::service::{NodeId, NodeView, PartitionView, ReplicaStates, TopicView, count};
 
 /// Returns the address at which the caller reaches a node, which depends on its listener.
 type AddressOf<'a> = &'a dyn Fn(&NodeView) -> String;
 
 /// A snapshot of the metadata, filtered for a principal.
 pub(crate) struct VisibleCluster<'a> {
-    service: &'a Service,
+    service: &'a ClusterService,
     principal: &'a Principal,
     view: Arc<SharedView>,
 }
@@ -75,12 +76,12 @@ impl VisibleCluster<'_> {
     }
 
     fn may_see(&self, topic: &str) -> bool {
-        self.service.may_see(self.principal, Resource::Topic(topic))
+        self.service.authorizer.may_see(self.principal, Resource::Topic(topic))
     }
 
     /// All nodes. Their loads cover only `topics` unless the principal may see the cluster.
     fn node_list(&self, topics: &[&Arc<TopicView>], address_of: AddressOf<'_>) -> Vec<v1::Node> {
-        let sees_cluster = self.service.may_see(self.principal, Resource::Cluster);
+        let sees_cluster = self.service.authorizer.may_see(self.principal, Resource::Cluster);
         let partial = (!sees_cluster).then(|| self.loads(topics));
         let nodes = self.nodes().map(|node| {
             let load = match &partial {
@@ -150,7 +151,7 @@ impl VisibleCluster<'_> {
     }
 }
 
-impl Service {
+impl ClusterService {
     /// The cluster as this node knows it, even while the node is catching up.
     pub(crate) fn visible_cluster<'a>(&'a self, principal: &'a Principal) -> VisibleCluster<'a> {
         VisibleCluster { service: self, principal, view: self.node.shared_view() }
@@ -165,7 +166,7 @@ impl Service {
     }
 
     /// The nodes, and totals over the visible topics.
-    pub(crate) fn cluster_summary(
+    pub(crate) fn summary(
         &self,
         principal: &Principal,
         address_of: AddressOf<'_>,
@@ -196,7 +197,7 @@ impl Service {
         principal: &Principal,
         address_of: AddressOf<'_>,
     ) -> Result<Vec<v1::Node>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         Ok(self.visible_cluster(principal).node_list(&[], address_of))
     }
 
@@ -243,15 +244,15 @@ impl Service {
 
     /// Returns Kafka's bit field of authorized cluster operations, or 0 without DESCRIBE.
     pub(crate) fn cluster_operations(&self, principal: &Principal) -> i32 {
-        match self.may_see(principal, Resource::Cluster) {
-            true => self.authorized_operations(principal, Resource::Cluster),
+        match self.authorizer.may_see(principal, Resource::Cluster) {
+            true => self.authorizer.authorized_operations(principal, Resource::Cluster),
             false => 0,
         }
     }
 
     /// Returns Kafka's bit field of authorized operations on the topic `name`.
     pub(crate) fn topic_operations(&self, principal: &Principal, name: &str) -> i32 {
-        self.authorized_operations(principal, Resource::Topic(name))
+        self.authorizer.authorized_operations(principal, Resource::Topic(name))
     }
 
     fn authorize_describe(
@@ -259,10 +260,8 @@ impl Service {
         principal: &Principal,
         names: &[String],
     ) -> Result<(), BrokerError> {
-        names.iter().try_for_each(|it| self.authorize(principal, Right::See, Resource::Topic(it)))
+        names.iter().try_for_each(|it| {
+            self.authorizer.authorize(principal, Right::See, Resource::Topic(it))
+        })
     }
-}
-
-pub(in crate::service) fn count(n: usize) -> u32 {
-    u32::try_from(n).unwrap_or(u32::MAX)
 }

@@ -4,13 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use super::invalid_resource;
+use super::{ConfigService, invalid_resource};
 use crate::config::{Config, KAFKA_PREFIX};
 use crate::error::BrokerError;
-use crate::service::cluster::visible::count;
 use crate::service::topic_config::ValueKind::{Boolean, Int, List, Long, Short, Text};
 use crate::service::topic_config::{self, Setting, TopicConfig, ValueKind};
-use crate::service::{NodeView, Service};
+use crate::service::{NodeView, count};
 
 /// A setting's name, type and value.
 type Row = (&'static str, ValueKind, String);
@@ -18,10 +17,10 @@ type Row = (&'static str, ValueKind, String);
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
-impl Service {
+impl ConfigService {
     /// Returns the node that a broker resource names.
     pub(super) fn configured_node(&self, id: &str) -> Result<NodeView, BrokerError> {
-        let node = id.parse().ok().and_then(|node| self.node_view(node));
+        let node = id.parse().ok().and_then(|node| self.cluster.node_view(node));
         node.ok_or_else(|| invalid_resource(format!("there is no broker '{id}'")))
     }
 

@@ -3,31 +3,31 @@
 use highwater_proto::internal::SetGroupConfig;
 use highwater_proto::v1;
 
-use super::{ConfigChange, Setting};
+use super::{ConfigChange, ConfigService, Setting};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::GroupConfig;
 use crate::cluster::group_config::DEAD_LETTER_TOPIC;
 use crate::error::BrokerError;
 use crate::groups::check_group_name;
+use crate::service::CallError;
 use crate::service::queues::DeadLetterRole;
-use crate::service::{CallError, Service};
 
 /// The most configurations in one response.
 const PAGE_MAX: usize = 1_000;
 
-impl Service {
+impl ConfigService {
     /// Returns one page of the configurations that the caller may read.
     pub(crate) fn list_group_configs(
         &self,
         principal: &Principal,
         after: &str,
     ) -> Result<v1::ShareGroupServiceListConfigsResponse, CallError> {
-        self.check_authenticated(principal)?;
-        let view = self.queues_view()?;
+        self.authorizer.check_authenticated(principal)?;
+        let view = self.queue_service.queues_view()?;
         let may_read = |resource| {
             let operation = self.config_operation(principal, Right::See, resource);
-            self.is_allowed(principal, operation, resource)
+            self.authorizer.is_allowed(principal, operation, resource)
         };
         let mut groups = view
             .configured_groups()
@@ -46,7 +46,7 @@ impl Service {
         request: v1::ShareGroupServiceUpdateConfigRequest,
     ) -> Result<v1::ShareGroupServiceUpdateConfigResponse, CallError> {
         let v1::ShareGroupServiceUpdateConfigRequest { group, set, unset, validate_only } = request;
-        self.queues_view()?;
+        self.queue_service.queues_view()?;
         let change = ConfigChange { set, unset, ..ConfigChange::default() };
         let changed = self.alter_group_config(principal, &group, change, validate_only).await?;
         Ok(v1::ShareGroupServiceUpdateConfigResponse { config: changed.overrides() })
@@ -67,11 +67,11 @@ impl Service {
     ) -> Result<GroupConfig, BrokerError> {
         let resource = Resource::Group(group);
         let checked = self.config_operation(principal, Right::Admin, resource);
-        let node = self.authorize_admin(principal, checked, resource).await?;
+        let node = self.authorizer.authorize_admin(principal, checked, resource).await?;
         // `authorize_admin` may have brought a new deny rule into this node's metadata.
         let operation = self.config_operation(principal, Right::Admin, resource);
         if operation != checked {
-            self.authorize_operation(principal, operation, resource, Right::Admin)?;
+            self.authorizer.authorize_operation(principal, operation, resource, Right::Admin)?;
         }
         check_group_name(group)?;
         let ConfigChange { set, mut unset, list_changes, is_replacement } = change;
@@ -88,14 +88,19 @@ impl Service {
         let current = node.shared_view().group_config(group);
         let changed = current.changed(&change)?;
         let role = self.authorize_group_queues(principal, &change, &current, &changed)?;
-        change.dead_letter_users = role.and_then(|role| self.dead_letter_users(principal, role));
+        change.dead_letter_users =
+            role.and_then(|role| self.queue_service.dead_letter_users(principal, role));
         if !validate_only {
             let description = format!("set {:?}, unset {:?}", change.set, change.unset);
             node.set_group_config(change).await?;
-            self.audit_change(principal, format!("configuration of group '{group}'"), description);
+            self.authorizer.audit_change(
+                principal,
+                format!("configuration of group '{group}'"),
+                description,
+            );
             let view = self.node.shared_view();
             for queue in Vec::from_iter(view.queues.of_share_group(group)) {
-                self.retain_letters_of_queue(Some(principal), queue).await;
+                self.topics.retain_letters_of_queue(Some(principal), queue).await;
             }
         }
         Ok(changed)
@@ -118,25 +123,29 @@ impl Service {
         let (target, before) = (changed.dead_letter_topic(), current.queue_settings_for(keys()));
         let mut role = match target.filter(|_| change.set.contains_key(DEAD_LETTER_TOPIC)) {
             Some(topic) => {
-                self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
+                self.authorizer.authorize(principal, Right::Publish, Resource::Topic(topic))?;
                 Some(DeadLetterRole::Owner)
             }
             None => self
+                .queue_service
                 .edits_dead_letters(principal, target, &before, &settings)
                 .then_some(DeadLetterRole::Editor),
         };
         for queue in self.node.shared_view().queues.of_share_group(&change.group) {
-            let hide = |error| self.hide_topic(principal, &queue.topic, error);
-            self.check_queue_not_denied(principal, Operation::ALTER, &queue.name).map_err(hide)?;
+            let hide = |error| self.authorizer.hide_topic(principal, &queue.topic, error);
+            self.authorizer
+                .check_queue_not_denied(principal, Operation::ALTER, &queue.name)
+                .map_err(hide)?;
             // `queue alter` may have given the queue other settings than the group's. If those
             // conflict with the change, the metadata group rejects it.
             let updated = queue.updated(&settings, &[]).map(|it| it.settings);
             let edits = updated.is_ok_and(|new| {
                 let (old, target) = (queue.settings.to_map(), new.dead_letter_target());
-                self.edits_dead_letters(principal, target, &old, &new.to_map())
+                self.queue_service.edits_dead_letters(principal, target, &old, &new.to_map())
             });
             if edits || role == Some(DeadLetterRole::Owner) {
-                self.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))
+                self.authorizer
+                    .authorize(principal, Right::Consume, Resource::Topic(&queue.topic))
                     .map_err(hide)?;
                 role = role.or(Some(DeadLetterRole::Editor));
             }

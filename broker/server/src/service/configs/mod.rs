@@ -5,15 +5,24 @@ mod group;
 mod rates;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use highwater_proto::v1;
 
 pub(crate) use self::rates::RateSetting;
+use super::authorizer::Authorizer;
 use super::authorizer::checks::decide;
+use super::cluster::ClusterService;
+use super::partitions::PartitionService;
+use super::queues::QueueService;
 use super::topic_config::{self, Setting, ValueKind};
-use super::{Service, TopicView, replication_factor};
+use super::topics::TopicService;
+use super::wiring::Shared;
+use super::{TopicView, replication_factor};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::Node;
+use crate::config::Config;
 use crate::error::{Argument, BrokerError};
 
 const NOT_CONFIGURABLE: &str = "only topics, brokers and groups have a configuration";
@@ -81,19 +90,49 @@ impl ConfigChange {
     }
 }
 
-impl Service {
+/// Describes and alters the settings of topics, groups and nodes.
+pub(crate) struct ConfigService {
+    node: Node,
+    config: Arc<Config>,
+    authorizer: Arc<Authorizer>,
+    partitions: Arc<PartitionService>,
+    cluster: Arc<ClusterService>,
+    topics: Arc<TopicService>,
+    queue_service: Arc<QueueService>,
+}
+
+impl ConfigService {
+    pub(super) fn new(
+        shared: &Shared,
+        partitions: &Arc<PartitionService>,
+        cluster: &Arc<ClusterService>,
+        topics: &Arc<TopicService>,
+        queue_service: &Arc<QueueService>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            config: Arc::clone(&shared.config),
+            authorizer: Arc::clone(&shared.authorizer),
+            partitions: Arc::clone(partitions),
+            cluster: Arc::clone(cluster),
+            topics: Arc::clone(topics),
+            queue_service: Arc::clone(queue_service),
+        })
+    }
+
     /// Returns the names of the visible resources of one kind. A group is listed if a key is set for
     /// it, whether or not it exists. Requires DESCRIBE_CONFIGS or `see` on the cluster.
-    pub(crate) fn list_config_resources(
+    pub(crate) fn list_resources(
         &self,
         principal: &Principal,
         kind: ConfigKind,
     ) -> Result<Vec<String>, BrokerError> {
         let operation = self.config_operation(principal, Right::See, Resource::Cluster);
-        self.authorize_operation(principal, operation, Resource::Cluster, Right::See)?;
-        let cluster = self.current_cluster(principal)?;
+        self.authorizer.authorize_operation(principal, operation, Resource::Cluster, Right::See)?;
+        let cluster = self.cluster.current_cluster(principal)?;
         let view = self.node.shared_view();
-        let is_visible = |group: &&String| self.may_see(principal, Resource::Group(group));
+        let is_visible =
+            |group: &&String| self.authorizer.may_see(principal, Resource::Group(group));
         Ok(match kind {
             ConfigKind::Topic => cluster.topics().map(|topic| topic.name.clone()).collect(),
             ConfigKind::Broker => cluster.nodes().map(|node| node.id.to_string()).collect(),
@@ -102,7 +141,7 @@ impl Service {
         })
     }
 
-    pub(crate) fn describe_config(
+    pub(crate) fn describe(
         &self,
         principal: &Principal,
         target: ConfigResource<'_>,
@@ -112,16 +151,16 @@ impl Service {
             ConfigResource::Group(_) => self.config_operation(principal, Right::See, resource),
             _ => Operation::DESCRIBE_CONFIGS,
         };
-        self.authorize_operation(principal, operation, resource, Right::See)?;
+        self.authorizer.authorize_operation(principal, operation, resource, Right::See)?;
         match target {
-            ConfigResource::Topic(name) => Ok(topic_settings(&*self.known_topic(name)?)),
+            ConfigResource::Topic(name) => Ok(topic_settings(&*self.partitions.known_topic(name)?)),
             ConfigResource::Broker(id) => self.broker_settings(id),
             ConfigResource::Group(name) => self.group_settings(name),
             ConfigResource::Other => Err(invalid_resource(NOT_CONFIGURABLE.to_owned())),
         }
     }
 
-    pub(crate) async fn alter_config(
+    pub(crate) async fn alter(
         &self,
         principal: &Principal,
         target: ConfigResource<'_>,
@@ -136,16 +175,24 @@ impl Service {
         }
         let ConfigResource::Topic(name) = target else {
             let operation = Operation::ALTER_CONFIGS;
-            self.authorize_operation(principal, operation, target.resource(), Right::Admin)?;
+            self.authorizer.authorize_operation(
+                principal,
+                operation,
+                target.resource(),
+                Right::Admin,
+            )?;
             return Err(invalid_resource(NOT_CONFIGURABLE.to_owned()));
         };
-        let node = self.authorize_on_topic(principal, &[Operation::ALTER_CONFIGS], name).await?;
+        let node = self
+            .authorizer
+            .authorize_on_topic(principal, &[Operation::ALTER_CONFIGS], name)
+            .await?;
         let ConfigChange { mut set, unset, list_changes, .. } = change;
         if !list_changes.is_empty() {
             // The list may just have been changed through another node.
             node.confirm_metadata().await?;
         }
-        let topic = self.known_topic(name)?;
+        let topic = self.partitions.known_topic(name)?;
         for change in list_changes {
             let value = change.applied_to(&topic)?;
             set.insert(change.key, value);
@@ -153,8 +200,8 @@ impl Service {
         let name = name.to_owned();
         let mut request = v1::TopicServiceUpdateRequest { name, set, unset, partitions: 0 };
         match validate_only {
-            true => self.check_update(&mut request).map(drop),
-            false => self.apply_update(principal, &node, request, Vec::new()).await,
+            true => self.topics.check_update(&mut request).map(drop),
+            false => self.topics.apply_update(principal, &node, request, Vec::new()).await,
         }
     }
 
@@ -172,7 +219,7 @@ impl Service {
             Right::Admin => Operation::ALTER_CONFIGS,
             _ => Operation::DESCRIBE_CONFIGS,
         };
-        let (access, of_right) = (self.access(), right.required_operation());
+        let (access, of_right) = (self.authorizer.access(), right.required_operation());
         let decision = |operation| decide(&access, principal, operation, resource);
         match (decision(of_kafka), decision(of_right)) {
             (Err(None), Ok(())) => of_right,

@@ -3,12 +3,11 @@
 use highwater_proto::internal::SetReplicationRates;
 use highwater_proto::typed::excerpt;
 
-use super::{ConfigChange, invalid_resource};
+use super::{ConfigChange, ConfigService, invalid_resource};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, RATE_KEYS, ReplicationRates};
 use crate::error::{Argument, BrokerError};
-use crate::service::Service;
 
 /// A rate in bytes per second, at the two levels where it can be set.
 pub(crate) struct RateSetting {
@@ -17,7 +16,7 @@ pub(crate) struct RateSetting {
     pub(crate) of_all_nodes: Option<u64>,
 }
 
-impl Service {
+impl ConfigService {
     /// Returns the rates that apply to the node with this ID, or the defaults if it is empty.
     pub(crate) fn describe_rates(
         &self,
@@ -25,7 +24,7 @@ impl Service {
         id: &str,
     ) -> Result<Vec<RateSetting>, BrokerError> {
         let operation = Operation::DESCRIBE_CONFIGS;
-        self.authorize_operation(principal, operation, Resource::Cluster, Right::See)?;
+        self.authorizer.authorize_operation(principal, operation, Resource::Cluster, Right::See)?;
         let (node, rates) = (self.rates_owner(id)?, self.node.replication_rates());
         let settings = RATE_KEYS.into_iter().map(|name| RateSetting {
             name,
@@ -42,8 +41,10 @@ impl Service {
         change: ConfigChange,
         validate_only: bool,
     ) -> Result<(), BrokerError> {
-        let node =
-            self.authorize_admin(principal, Operation::ALTER_CONFIGS, Resource::Cluster).await?;
+        let node = self
+            .authorizer
+            .authorize_admin(principal, Operation::ALTER_CONFIGS, Resource::Cluster)
+            .await?;
         let node_id = self.rates_owner(id)?;
         let ConfigChange { set, unset, list_changes, is_replacement } = change;
         let mut keys = set.keys().chain(list_changes.iter().map(|change| &change.key));
@@ -68,7 +69,7 @@ impl Service {
         if !validate_only {
             let description = format!("set {:?}, unset {:?}", change.set, change.unset);
             node.set_replication_rates(change).await?;
-            self.audit_change(
+            self.authorizer.audit_change(
                 principal,
                 format!("replication rates of broker '{id}'"),
                 description,

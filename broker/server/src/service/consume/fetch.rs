@@ -12,6 +12,7 @@ use highwater_proto::v1;
 use highwater_storage::StoredEntry;
 use prost::Message;
 
+use super::ConsumeService;
 use super::decode::{self, AcquiredResources, Attempt, Decoder};
 use super::excerpt::excerpt;
 use crate::access::{Principal, Resource, Right};
@@ -25,7 +26,7 @@ use crate::service::fault_hook::FaultPoint;
 use crate::service::isolation::{self, Isolation};
 use crate::service::partitions::record_counter::{END_READS_MAX, RecordCounter};
 use crate::service::quotas::buckets::Limit;
-use crate::service::{FETCH_BYTES_MAX, Service, wire_offset};
+use crate::service::{FETCH_BYTES_MAX, run_blocking, wire_offset};
 
 /// Longest wait of a Fetch.
 const WAIT_MS_MAX: u32 = 60_000;
@@ -261,7 +262,7 @@ pub(crate) fn start() -> v1::Position {
     v1::Position { at: Some(v1::position::At::Start(v1::position::Start {})) }
 }
 
-impl Service {
+impl ConsumeService {
     /// Fetches from any partition, wherever its leader is.
     pub(crate) async fn fetch(
         &self,
@@ -270,8 +271,8 @@ impl Service {
         isolation: Isolation,
     ) -> Result<FetchOutput, CallError> {
         let topic = Resource::Topic(&request.topic);
-        self.authorize(principal, Right::Consume, topic)?;
-        let fetching = match self.quota_rate(principal, Limit::ConsumeBytes) {
+        self.authorizer.authorize(principal, Right::Consume, topic)?;
+        let fetching = match self.quotas.rate(principal, Limit::ConsumeBytes) {
             None => self.fetch_anywhere(&request, isolation).left_future(),
             Some(_) => {
                 self.fetch_metered(principal, request.clone(), isolation).boxed().right_future()
@@ -279,7 +280,7 @@ impl Service {
         };
         let fetching =
             async { Ok(self.reserve_for_encoding(&request.topic, fetching.await?).await?) };
-        self.while_authorized(principal, Right::Consume, topic, fetching).await?
+        self.authorizer.while_authorized(principal, Right::Consume, topic, fetching).await?
     }
 
     /// Serves a fetch that another node has authorized and forwarded.
@@ -318,7 +319,7 @@ impl Service {
         let bytes_max = bytes_max(&request);
         let mut wait_ms = std::mem::take(&mut request.wait_ms_max);
         loop {
-            let mut prepaid = self.prepay_read(principal, bytes_max).await?;
+            let mut prepaid = self.quotas.prepay_read(principal, bytes_max).await?;
             request.bytes_max = u32::try_from(prepaid.cap(bytes_max)).unwrap_or(u32::MAX);
             let mut fetched = self.fetch_anywhere(&request, isolation).await?;
             if is_empty(&fetched.0) && wait_ms > 0 {
@@ -332,12 +333,12 @@ impl Service {
                 if is_empty(&fetched.0) {
                     return Ok(fetched);
                 }
-                match self.prepay_read(principal, bytes_max).now_or_never() {
+                match self.quotas.prepay_read(principal, bytes_max).now_or_never() {
                     Some(granted) => prepaid = granted?,
                     None => continue,
                 }
             }
-            let throttle = self.reconcile_quota(prepaid, || fetched.0.encoded_len() as u64);
+            let throttle = self.quotas.reconcile(prepaid, || fetched.0.encoded_len() as u64);
             if fetched.1.is_empty() {
                 throttle.delay_for_debt().await;
             }
@@ -438,8 +439,8 @@ impl Service {
         isolation: Isolation,
     ) -> Result<FetchOutput, BrokerError> {
         check_wait(request)?;
-        self.check_fault(FaultPoint::Read, &request.topic)?;
-        self.topic(&request.topic, &request.topic_id, false).await?;
+        self.faults.check(FaultPoint::Read, &request.topic)?;
+        self.partitions.topic(&request.topic, &request.topic_id, false).await?;
         let (topic, handle) =
             self.node.route(&request.topic, &request.topic_id, request.partition)?;
         let (position, visibility) =
@@ -464,7 +465,7 @@ impl Service {
             counter.records_end(handle.log_start_offset().min(end)..end)
         };
         // Retention may delete the records meanwhile. `end` is a valid position in any case.
-        self.run_blocking("finding the last record", find).await.unwrap_or(end)
+        run_blocking(&self.tasks, "finding the last record", find).await.unwrap_or(end)
     }
 
     /// Fetches from this node's replica, leader or not. On any error, the caller falls back to the
@@ -475,7 +476,7 @@ impl Service {
         isolation: Isolation,
     ) -> Result<FetchOutput, BrokerError> {
         check_wait(request)?;
-        self.check_fault(FaultPoint::Read, &request.topic)?;
+        self.faults.check(FaultPoint::Read, &request.topic)?;
         let (topic, handle) =
             self.node.route_to_replica(&request.topic, &request.topic_id, request.partition)?;
         if !handle.knows_leader() {

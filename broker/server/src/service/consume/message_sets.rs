@@ -7,12 +7,13 @@ use bytes::Bytes;
 use highwater_proto::batch::{BatchHeader, MessageFormat, batch_from_message_set};
 use highwater_proto::v1;
 
+use super::ConsumeService;
 use super::fetch::{Read, ReadBounds};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::error::BrokerError;
 use crate::replica::{Source, Visibility};
-use crate::service::{FetchTarget, PolledPartition, Service};
+use crate::service::{FetchTarget, PolledPartition};
 
 /// The message sets of one response, while it is being built.
 struct Response {
@@ -23,7 +24,7 @@ struct Response {
     memory: Reservation,
 }
 
-impl Service {
+impl ConsumeService {
     /// Converts a producer's message set into a batch for a partition that this node leads.
     /// Requires `publish` on the topic.
     pub(crate) async fn convert_message_set(
@@ -33,7 +34,7 @@ impl Service {
         partition: u32,
         set: Bytes,
     ) -> Result<Bytes, BrokerError> {
-        self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
+        self.authorizer.authorize(principal, Right::Publish, Resource::Topic(topic))?;
         let (_, handle) = self.node.route(topic, "", partition)?;
         let (bytes, now_ms) = (set.len(), self.clock.wall_ms());
         let convert = move |bytes_max| -> Result<Bytes, BrokerError> {
@@ -80,7 +81,7 @@ impl Service {
         last_batch: &Bytes,
         response: &mut Response,
     ) -> Result<Bytes, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
         let (topic, handle) = self.node.route(&target.topic, "", target.partition)?;
         let mut end = BatchHeader::read(last_batch)?.last_offset().unsigned_abs() + 1;
         let budget = &self.read_limits.pages;

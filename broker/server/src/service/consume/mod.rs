@@ -8,3 +8,54 @@ mod message_sets;
 mod nearest;
 pub(super) mod poll;
 pub(crate) mod subscription;
+
+use std::sync::Arc;
+
+use super::authorizer::Authorizer;
+use super::fault_hook::Faults;
+use super::partitions::PartitionService;
+use super::quotas::QuotaService;
+use super::wiring::Shared;
+use crate::budget::ReadLimits;
+use crate::cluster::Node;
+use crate::cluster::peer::PeerCalls;
+use crate::config::Config;
+use crate::env::{Clock, Tasks};
+use crate::metrics::Metrics;
+
+/// Reads batches and records from partitions.
+pub(crate) struct ConsumeService {
+    node: Node,
+    calls: Arc<dyn PeerCalls>,
+    clock: Arc<dyn Clock>,
+    tasks: Tasks,
+    metrics: Arc<Metrics>,
+    config: Arc<Config>,
+    read_limits: Arc<ReadLimits>,
+    faults: Faults,
+    authorizer: Arc<Authorizer>,
+    quotas: Arc<QuotaService>,
+    partitions: Arc<PartitionService>,
+}
+
+impl ConsumeService {
+    pub(super) fn new(
+        shared: &Shared,
+        quotas: &Arc<QuotaService>,
+        partitions: &Arc<PartitionService>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            calls: Arc::clone(&shared.calls),
+            clock: Arc::clone(&shared.clock),
+            tasks: shared.tasks.clone(),
+            metrics: Arc::clone(&shared.metrics),
+            config: Arc::clone(&shared.config),
+            read_limits: Arc::clone(&shared.read_limits),
+            faults: shared.faults.clone(),
+            authorizer: Arc::clone(&shared.authorizer),
+            quotas: Arc::clone(quotas),
+            partitions: Arc::clone(partitions),
+        })
+    }
+}

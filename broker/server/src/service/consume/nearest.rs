@@ -11,10 +11,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use highwater_proto::internal;
 
+use super::ConsumeService;
 use crate::cluster::{GroupId, NodeId};
 use crate::replica::PartitionHandle;
+use crate::service::FetchTarget;
 use crate::service::partitions::describe::DescribeFor;
-use crate::service::{FetchTarget, Service};
 
 /// Interval between checks that a partition is read from the right replica.
 pub(crate) const REPLICA_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -23,7 +24,7 @@ pub(crate) const IN_SYNC_FAILURES_MAX: u32 = 2;
 /// Timeout for a leader's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Service {
+impl ConsumeService {
     /// Returns another node in `rack` with an in-sync replica of a partition that this node leads,
     /// or `None` to read here. Partitions are spread over the candidates.
     pub(super) fn nearest_node(
@@ -66,8 +67,10 @@ impl Service {
         }
         let requests = by_leader.into_iter().map(|(leader, group_ids)| async move {
             if leader == own {
-                let led =
-                    self.led_partitions_here(group_ids.into_iter(), DescribeFor::Health).await;
+                let led = self
+                    .partitions
+                    .led_partitions_here(group_ids.into_iter(), DescribeFor::Health)
+                    .await;
                 return led.into_iter().map(|(group, state)| (group, state.in_sync)).collect();
             }
             let Ok(address) = self.node.internal_address_of(leader) else { return Vec::new() };

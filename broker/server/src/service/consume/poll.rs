@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use highwater_proto::v1;
 
+use super::ConsumeService;
 use super::excerpt::excerpt;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -17,7 +18,7 @@ use crate::replica::{AbortedTransaction, EpochEnd, PartitionHandle, Source, Visi
 use crate::service::isolation::{self, Isolation};
 use crate::service::partitions::positions::{check_epoch, fence_recovered};
 use crate::service::quotas::buckets::Limit;
-use crate::service::{FaultPoint, NodeId, QueuePosition, Service, Throttle};
+use crate::service::{FaultPoint, NodeId, QueuePosition, Throttle, run_blocking};
 
 /// Records within this distance of the log end are assumed to be in memory. Other reads may wait
 /// for the disk.
@@ -120,7 +121,7 @@ struct Poll {
     cuts_batches: bool,
 }
 
-impl Service {
+impl ConsumeService {
     /// Reads the partitions in order, and waits for more data if there is too little. An error in
     /// any partition ends the wait, and so does a preferred replica. `can_reach` returns whether
     /// the client has an address of a node. The response is cut to the principal's quota.
@@ -134,7 +135,7 @@ impl Service {
     ) -> (Vec<Result<PolledPartition, BrokerError>>, Throttle) {
         let deadline = self.clock.monotonic() + bounds.wait;
         let open = |target: &FetchTarget| {
-            self.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
+            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
             let mut reading = self.open_partition(target, bounds.rack, bounds.mode.visibility())?;
             if !bounds.rack.is_empty() {
                 let nearest = self.redirect_target(target, bounds.rack);
@@ -162,16 +163,17 @@ impl Service {
             is_complete,
             cuts_batches: false,
         };
-        let access = self.access();
-        let (mut poll, throttle) = match self.quota_rate(principal, Limit::ConsumeBytes) {
+        let access = self.authorizer.access();
+        let (mut poll, throttle) = match self.quotas.rate(principal, Limit::ConsumeBytes) {
             None => (self.fill(poll, bounds.bytes_min, deadline).await, Throttle::default()),
             Some(_) => self.fill_metered(principal, poll, bounds, deadline, position).await,
         };
-        if !Arc::ptr_eq(&access, &self.access()) {
+        if !Arc::ptr_eq(&access, &self.authorizer.access()) {
             for (partition, target) in poll.partitions.iter_mut().zip(targets) {
                 let topic = Resource::Topic(&target.topic);
                 if partition.is_ok()
-                    && let Err(error) = self.reauthorize(principal, Right::Consume, topic)
+                    && let Err(error) =
+                        self.authorizer.reauthorize(principal, Right::Consume, topic)
                 {
                     *partition = Err(error);
                 }
@@ -206,17 +208,19 @@ impl Service {
     ) -> (Poll, Throttle) {
         loop {
             let (before, space_left) = (poll.bytes, bounds.bytes_max.saturating_sub(poll.bytes));
-            let prepaid =
-                self.prepay_read_within(principal, space_left, QUOTA_WAIT_MAX, position).await;
+            let prepaid = self
+                .quotas
+                .prepay_read_within(principal, space_left, QUOTA_WAIT_MAX, position)
+                .await;
             let Some(prepaid) = prepaid else {
                 poll.partitions.iter_mut().flatten().for_each(PartitionRead::record_offsets);
-                let remaining = self.overdraw(principal, Limit::ConsumeBytes, 0);
+                let remaining = self.quotas.overdraw(principal, Limit::ConsumeBytes, 0);
                 return (poll, Throttle { waited: QUOTA_WAIT_MAX, remaining });
             };
             poll.bytes_max = before + prepaid.cap(space_left);
             poll.cuts_batches = prepaid.amount().is_some();
             poll = self.read_all(poll).await;
-            let throttle = self.reconcile_quota(prepaid, || poll.bytes.saturating_sub(before));
+            let throttle = self.quotas.reconcile(prepaid, || poll.bytes.saturating_sub(before));
             let left = deadline.saturating_sub(self.clock.monotonic());
             if poll.has_enough(bounds.bytes_min)
                 || left.is_zero()
@@ -238,7 +242,7 @@ impl Service {
         rack: &str,
         visibility: Visibility,
     ) -> Result<PartitionRead, BrokerError> {
-        self.check_fault(FaultPoint::Read, &target.topic)?;
+        self.faults.check(FaultPoint::Read, &target.topic)?;
         let (handle, source) = match self.node.route(&target.topic, "", target.partition) {
             Err(BrokerError::NotLeader { .. }) => {
                 (self.follower_for(target, rack)?, Source::Replica)
@@ -268,7 +272,7 @@ impl Service {
         rack: &str,
     ) -> Result<PartitionHandle, BrokerError> {
         let (_, handle) = self.node.route_to_replica(&target.topic, "", target.partition)?;
-        let is_near = !rack.is_empty() && rack == self.own_rack();
+        let is_near = !rack.is_empty() && rack == self.config.node.rack;
         let knows_epoch = u64::try_from(target.known_epoch) == Ok(handle.leader_epoch());
         // A replica that is cut off from the leader would fall further and further behind.
         match (is_near || knows_epoch) && handle.knows_leader() {
@@ -286,7 +290,7 @@ impl Service {
     ) -> Result<(), BrokerError> {
         let (handle, from) = (&reading.handle, reading.next_offset);
         if target.last_fetched_epoch >= 0 && from >= handle.log_start_offset() {
-            let end = self.reached_epoch_end(handle, target.last_fetched_epoch).await?;
+            let end = self.partitions.reached_epoch_end(handle, target.last_fetched_epoch).await?;
             let last_fetched = u64::from(target.last_fetched_epoch.unsigned_abs());
             match end {
                 Some(end) if end.leader_epoch == last_fetched && end.end_offset >= from => {}
@@ -333,11 +337,13 @@ impl Service {
         if !is_cold {
             return read();
         }
-        self.run_blocking("reading partitions", move || Ok(read())).await.unwrap_or_else(|error| {
-            let failed = || Err(BrokerError::Internal(error.to_string()));
-            let partitions = std::iter::repeat_with(failed).take(count).collect();
-            Poll { partitions, bytes: 0, bytes_max: 0, is_complete: true, cuts_batches: false }
-        })
+        run_blocking(&self.tasks, "reading partitions", move || Ok(read())).await.unwrap_or_else(
+            |error| {
+                let failed = || Err(BrokerError::Internal(error.to_string()));
+                let partitions = std::iter::repeat_with(failed).take(count).collect();
+                Poll { partitions, bytes: 0, bytes_max: 0, is_complete: true, cuts_batches: false }
+            },
+        )
     }
 
     fn count_polled(&self, found: &[Result<PolledPartition, BrokerError>]) {

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::ConsumeService;
 use super::credit::CreditBalance;
 use super::decode::{AcquiredResources, Attempt};
 use super::fetch::{self, Chunk, Read, ReadBounds};
@@ -32,7 +33,7 @@ use crate::replica::{PartitionHandle, Source, Visibility};
 use crate::service::isolation::{self, Isolation};
 use crate::service::quotas::buckets::Limit;
 use crate::service::quotas::throttle::PrepaidQuota;
-use crate::service::{FaultPoint, Service, wire_offset};
+use crate::service::{FaultPoint, wire_offset};
 
 /// The approximate size limit of one message.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -144,7 +145,7 @@ type PendingRead = (CursorId, AbortOnDropHandle<Result<Chunk, BrokerError>>);
 /// Invariant: every cursor is in `ready` once, has one wait in `waiting`, or is the one in
 /// `reading`. IDs of removed cursors may remain in any of them, and are skipped.
 pub(crate) struct Subscription {
-    service: Arc<Service>,
+    service: Arc<ConsumeService>,
     caller: Principal,
     can_reach: CanReach,
     events: VecDeque<Event>,
@@ -185,7 +186,7 @@ impl Subscription {
     /// Validates a client's first message. Its partitions are read only after they have passed
     /// through [`Self::open`] and [`Self::begin`].
     pub(crate) fn new(
-        service: Arc<Service>,
+        service: Arc<ConsumeService>,
         caller: Principal,
         init: &v1::SubscribeInit,
         isolation: Isolation,
@@ -410,12 +411,12 @@ impl Subscription {
     async fn push_next(&mut self) {
         let bytes_max = self.credits.bytes_to_read(MESSAGE_BYTES_MAX);
         if self.quota.is_none()
-            && self.service.quota_rate(&self.caller, Limit::ConsumeBytes).is_some()
+            && self.service.quotas.rate(&self.caller, Limit::ConsumeBytes).is_some()
         {
             let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
             // Ignore the error: `prepay_read` fails only after a revocation, which also ends the
             // stream.
-            let prepaid = async move { service.prepay_read(&caller, bytes_max).await.ok() };
+            let prepaid = async move { service.quotas.prepay_read(&caller, bytes_max).await.ok() };
             self.awaiting_quota = Some(prepaid.boxed());
             return;
         }
@@ -426,8 +427,9 @@ impl Subscription {
             records_max: self.credits.records_to_read(),
         };
         let name = &cursor.topic.name;
-        let allowed = self.service.authorize(&self.caller, Right::Consume, Resource::Topic(name));
-        if let Err(error) = allowed.and_then(|()| self.service.check_fault(FaultPoint::Read, name))
+        let allowed =
+            self.service.authorizer.authorize(&self.caller, Right::Consume, Resource::Topic(name));
+        if let Err(error) = allowed.and_then(|()| self.service.faults.check(FaultPoint::Read, name))
         {
             return self.end(cursor_id, error.into());
         }
@@ -472,7 +474,7 @@ impl Subscription {
             if let Some(bytes_max) = quota.amount() {
                 chunk.cut_to(cursor.next_offset, bytes_max);
             }
-            let throttle = self.service.reconcile_quota(quota, || chunk.bytes);
+            let throttle = self.service.quotas.reconcile(quota, || chunk.bytes);
             if !throttle.debt_delay().is_zero() && chunk.memory.is_empty() {
                 let task = self.service.tasks.spawn(throttle.delay_for_debt().map(|_| Ok(chunk)));
                 self.reading = Some((cursor_id, AbortOnDropHandle::new(task)));
@@ -628,14 +630,14 @@ fn delayed_interval(period: Duration) -> Interval {
 
 /// Opens a cursor at the requested position.
 async fn open(
-    service: &Service,
+    service: &ConsumeService,
     caller: &Principal,
     wanted: &v1::SubscribePartition,
     visibility: Visibility,
 ) -> Result<Cursor, BrokerError> {
-    service.authorize(caller, Right::Consume, Resource::Topic(&wanted.topic))?;
-    service.check_fault(FaultPoint::Read, &wanted.topic)?;
-    service.topic(&wanted.topic, &wanted.topic_id, false).await?;
+    service.authorizer.authorize(caller, Right::Consume, Resource::Topic(&wanted.topic))?;
+    service.faults.check(FaultPoint::Read, &wanted.topic)?;
+    service.partitions.topic(&wanted.topic, &wanted.topic_id, false).await?;
     let (topic, topic_id, partition) = (&wanted.topic, &wanted.topic_id, wanted.partition);
     let start = fetch::start();
     let position = wanted.position.as_ref().unwrap_or(&start);

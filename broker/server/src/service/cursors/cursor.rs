@@ -10,12 +10,13 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_proto::epochs::may_span_recovery;
 use highwater_proto::v1;
 
+use super::CursorService;
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::error::BrokerError;
 use crate::service::consume::decode;
 use crate::service::error::CallError;
-use crate::service::{Isolation, Service, wire_offset};
+use crate::service::{Isolation, wire_offset};
 
 /// The most partitions that a new cursor may have: every event carries the whole cursor.
 pub(crate) const CURSOR_PARTITIONS_MAX: usize = 256;
@@ -108,17 +109,17 @@ impl PartitionSlice {
     }
 }
 
-impl Service {
+impl CursorService {
     /// Resolves `position` to a cursor over one partition, or over all.
-    pub(crate) async fn cursor(
+    pub(crate) async fn open(
         &self,
         principal: &Principal,
         topic: &str,
         partition: Option<u32>,
         position: v1::Position,
     ) -> Result<Cursor, CallError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
-        let found = self.topic(topic, "", false).await?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+        let found = self.partitions.topic(topic, "", false).await?;
         let count = u32::try_from(found.partitions.len()).unwrap_or(u32::MAX);
         let partitions = partition.map_or(0..count, |one| one..one.saturating_add(1));
         let reject = |why: String| {
@@ -147,36 +148,6 @@ impl Service {
         let mut cursor = Cursor::new(topic, &found.id, partition.is_none());
         for (partition, position) in positions {
             cursor.set(partition, position);
-        }
-        Ok(cursor)
-    }
-
-    /// Returns a cursor at a group's committed offsets. Partitions without one start at `position`.
-    pub(crate) async fn cursor_of_group(
-        &self,
-        principal: &Principal,
-        group: &str,
-        topic: &str,
-        partition: Option<u32>,
-        position: v1::Position,
-    ) -> Result<Cursor, CallError> {
-        self.authorize(principal, Right::Consume, Resource::Group(group))?;
-        let mut cursor = self.cursor(principal, topic, partition, position).await?;
-        let mut committed = self.fetch_offsets_anywhere(group).await?.offsets;
-        // Offsets in an earlier topic of this name do not apply.
-        committed.retain(|it| it.topic == topic && it.topic_id == cursor.topic_id);
-        // A commit of a cursor over all partitions covers partitions 0 to n - 1. Any other
-        // partitions were added after that commit, so start them at offset 0. Starting at the end
-        // would skip events that the group has not read.
-        let is_prefix = committed.iter().all(|it| (it.partition as usize) < committed.len());
-        let is_end = matches!(position.at, Some(v1::position::At::End(_)));
-        if cursor.covers_all_partitions && is_end && is_prefix && !committed.is_empty() {
-            cursor.next.values_mut().for_each(|next| *next = 0);
-        }
-        for committed in committed {
-            if let Some(next) = cursor.next.get_mut(&committed.partition) {
-                *next = committed.offset;
-            }
         }
         Ok(cursor)
     }
@@ -212,7 +183,7 @@ impl Service {
         &self,
         cursor: &Cursor,
     ) -> Result<(), BrokerError> {
-        let found = self.topic(&cursor.topic, &cursor.topic_id, false).await?;
+        let found = self.partitions.topic(&cursor.topic, &cursor.topic_id, false).await?;
         // A node that is still catching up may know an older topic than the caller does.
         if found.id == cursor.topic_id || !self.node.is_caught_up() {
             return Ok(());
@@ -229,7 +200,7 @@ impl Service {
         partition: u32,
         position: v1::Position,
     ) -> Result<i64, CallError> {
-        let fetched = self.peek(first_record(topic, topic_id, partition, position)).await?;
+        let fetched = self.consume.peek(first_record(topic, topic_id, partition, position)).await?;
         Ok(first_offset(&fetched))
     }
 
@@ -247,7 +218,8 @@ impl Service {
             }
             Err(_) => {
                 let request = first_record(topic, topic_id, partition, position);
-                let (fetched, _) = self.fetch_at_leader(&request, Isolation::Committed).await?;
+                let (fetched, _) =
+                    self.consume.fetch_at_leader(&request, Isolation::Committed).await?;
                 (first_offset(&fetched), fetched.leader_epoch)
             }
         };
@@ -270,7 +242,10 @@ impl Service {
     ) -> Result<Option<LogPosition>, CallError> {
         let Some(epoch) = position.epoch.filter(|_| position.offset > 0) else { return Ok(None) };
         let Cursor { topic, topic_id, .. } = cursor;
-        let end = self.truncated_to(topic, topic_id, partition, position.offset, epoch).await?;
+        let end = self
+            .partitions
+            .truncated_to(topic, topic_id, partition, position.offset, epoch)
+            .await?;
         Ok(end.map(|offset| LogPosition { offset, ..position }))
     }
 
@@ -315,7 +290,7 @@ impl Service {
             records_max: records_max.min(SLICE_RECORDS_MAX),
             ..Default::default()
         };
-        let outcome = self.fetch_at_leader(&request, Isolation::Committed).await;
+        let outcome = self.consume.fetch_at_leader(&request, Isolation::Committed).await;
         // Checked after the read, so that a recovery between the two cannot go unnoticed.
         let may_be_truncated = position.epoch.is_some_and(|epoch| match &outcome {
             Ok((fetched, _)) => may_span_recovery(epoch, fetched.leader_epoch),

@@ -14,10 +14,10 @@ use highwater_proto::v1;
 use prost::Message;
 
 use self::step::Step;
+use super::CursorService;
 use super::cursor::{Cursor, LogPosition};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
-use crate::service::Service;
 use crate::service::error::CallError;
 use crate::service::quotas::buckets::Limit;
 use crate::service::schemas::decoding::{DecodedRecord, SchemaDecoder};
@@ -127,7 +127,7 @@ enum AssemblyOutcome {
     NeedsMemory(usize),
 }
 
-impl Service {
+impl CursorService {
     /// Reads a page of matching records from a cursor. The page is shorter while memory is scarce,
     /// or to fit the principal's quota.
     pub(crate) async fn page(
@@ -141,13 +141,14 @@ impl Service {
     ) -> Result<Page, CallError> {
         let scan = Scan { principal, decoder, filter };
         let topic = Resource::Topic(&cursor.topic);
-        self.authorize(principal, Right::Consume, topic)?;
-        let Some(rate) = self.quota_rate(principal, Limit::ConsumeBytes) else {
+        self.authorizer.authorize(principal, Right::Consume, topic)?;
+        let Some(rate) = self.quotas.rate(principal, Limit::ConsumeBytes) else {
             return self.read_page(cursor, direction, bounds, scan, None).await;
         };
         // Under a large quota a search may read more than a page holds.
-        let prepaid = self.prepay_read(principal, (rate / 4).max(PAGE_BYTES_MAX as u64)).await?;
-        self.reauthorize(principal, Right::Consume, topic)?;
+        let prepaid =
+            self.quotas.prepay_read(principal, (rate / 4).max(PAGE_BYTES_MAX as u64)).await?;
+        self.authorizer.reauthorize(principal, Right::Consume, topic)?;
         let meter = Meter::new(prepaid.cap(u64::MAX));
         let counted = |partition: u32, record: &DecodedRecord| {
             let is_match = filter(partition, record);
@@ -157,7 +158,7 @@ impl Service {
         let scan = Scan { principal, decoder, filter: &counted };
         let page = self.read_page(cursor, direction, bounds, scan, Some(&meter)).await?;
         let returned: u64 = page.records.iter().map(|(_, it)| it.stored.encoded_len() as u64).sum();
-        self.reconcile_quota(prepaid, || returned + meter.rejected_bytes.into_inner());
+        self.quotas.reconcile(prepaid, || returned + meter.rejected_bytes.into_inner());
         Ok(page)
     }
 

@@ -16,12 +16,12 @@ use prost::Message;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::CursorService;
 use super::cursor::{Cursor, PartitionSlice, SLICE_BYTES_MAX};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::SharedView;
 use crate::error::BrokerError;
 use crate::replica::Source;
-use crate::service::Service;
 use crate::service::error::CallError;
 use crate::service::quotas::throttle::PrepaidQuota;
 
@@ -34,7 +34,7 @@ const BACKOFF: Duration = Duration::from_millis(500);
 ///
 /// Invariant: between calls, each partition of the cursor is in `ready` or in `waiting`, once.
 pub(crate) struct Tail {
-    service: Arc<Service>,
+    service: Arc<CursorService>,
     principal: Principal,
     cursor: Cursor,
     views: watch::Receiver<Arc<SharedView>>,
@@ -51,14 +51,14 @@ enum Purpose {
     Probe,
 }
 
-impl Service {
+impl CursorService {
     /// Starts to follow a topic from `cursor`.
     pub(crate) async fn tail(
         self: &Arc<Self>,
         principal: &Principal,
         cursor: Cursor,
     ) -> Result<Tail, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
         self.check_cursor(&cursor).await?;
         Ok(Tail {
             service: Arc::clone(self),
@@ -80,7 +80,7 @@ impl Service {
         let mut tail = self.tail(principal, cursor.clone()).await?;
         let arrival = tokio::time::timeout(wait, tail.read(Purpose::Probe));
         let topic = Resource::Topic(&cursor.topic);
-        match self.while_authorized(principal, Right::Consume, topic, arrival).await? {
+        match self.authorizer.while_authorized(principal, Right::Consume, topic, arrival).await? {
             Ok(slice) => slice.map(|_| true),
             Err(_timeout) => Ok(false),
         }
@@ -115,13 +115,14 @@ impl Tail {
                 continue;
             };
             let (prepaid, records_max) = match purpose {
-                Purpose::Deliver => {
-                    (self.service.prepay_read(&self.principal, SLICE_BYTES_MAX).await?, u32::MAX)
-                }
+                Purpose::Deliver => (
+                    self.service.quotas.prepay_read(&self.principal, SLICE_BYTES_MAX).await?,
+                    u32::MAX,
+                ),
                 Purpose::Probe => (PrepaidQuota::default(), 1),
             };
             let topic = Resource::Topic(&self.cursor.topic);
-            self.service.reauthorize(&self.principal, Right::Consume, topic)?;
+            self.service.authorizer.reauthorize(&self.principal, Right::Consume, topic)?;
             let position = self.cursor.position(partition);
             let bytes_max = prepaid.cap(SLICE_BYTES_MAX);
             let outcome = self
@@ -138,7 +139,7 @@ impl Tail {
                 Err(error) => return Err(error),
             };
             let bytes = || slice.records.iter().map(|it| it.encoded_len() as u64).sum();
-            self.service.reconcile_quota(prepaid, bytes);
+            self.service.quotas.reconcile(prepaid, bytes);
             self.cursor.set(partition, slice.next);
             match slice.has_more {
                 true => self.ready.push_back(partition),
@@ -166,7 +167,7 @@ impl Tail {
 
 /// Waits until a partition is worth reading at `offset`. The read that follows reports any error.
 async fn wait_readable(
-    service: Arc<Service>,
+    service: Arc<CursorService>,
     topic: String,
     topic_id: String,
     partition: u32,
@@ -191,7 +192,7 @@ async fn wait_readable(
     // would then use up the flow-control window of the connection to the leader.
     let tasks = service.tasks.clone();
     let task = tasks.spawn(async move {
-        while service.peek(probe.clone()).await.is_err_and(|error| is_transient(&error)) {
+        while service.consume.peek(probe.clone()).await.is_err_and(|error| is_transient(&error)) {
             tokio::time::sleep(BACKOFF).await;
         }
     });

@@ -13,7 +13,7 @@ use highwater_proto::v1::{self, DeadLetterAction, position::At};
 use prost::Message as _;
 use ring::digest::{Context, SHA256};
 
-use super::{COORDINATOR, Outcome, Request, ReturnedLetters, STEP_TIME_MAX};
+use super::{COORDINATOR, DeadLetterService, Outcome, Request, ReturnedLetters, STEP_TIME_MAX};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::forwarding::RetryMode;
 use crate::cluster::topic_config::TopicConfig;
@@ -21,8 +21,8 @@ use crate::error::BrokerError;
 use crate::groups::requeue_group_of;
 use crate::net::InFlight;
 use crate::queues::{describe_letter, letters_done, record_view, selected_letters};
-use crate::service::queues::invalid;
-use crate::service::{CallError, Isolation, Service, offset_range, wire_offset};
+use crate::service::error::invalid;
+use crate::service::{CallError, Isolation, offset_range, wire_offset};
 
 /// The letters that are read at a time.
 const PAGE_LETTERS: u32 = 500;
@@ -30,7 +30,7 @@ const PAGE_LETTERS: u32 = 500;
 const REJECTIONS: [&str; 5] =
     ["UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "INVALID_BATCH", "INVALID_ARGUMENT", "TOO_LARGE"];
 
-impl Service {
+impl DeadLetterService {
     pub(super) fn authorize_group_letters(
         &self,
         principal: &Principal,
@@ -42,7 +42,7 @@ impl Service {
         match request.action() {
             DeadLetterAction::List => Ok(()),
             DeadLetterAction::Redrive if are_single => Ok(()),
-            _ => self.authorize(principal, Right::Consume, Resource::Group(&group)),
+            _ => self.authorizer.authorize(principal, Right::Consume, Resource::Group(&group)),
         }
     }
 
@@ -54,11 +54,11 @@ impl Service {
     ) -> Result<Outcome, CallError> {
         let topics = [request.topic.as_str()].into();
         // Only a queue knows which of its letters are waiting.
-        if !self.dead_letter_queues(principal, &topics).is_empty() {
+        if !self.queue_service.dead_letter_queues(principal, &topics).is_empty() {
             return Ok(Outcome::default());
         }
         let mut returned = self.returned_letters(principal, &request.topic).await?;
-        let partitions = self.get_topic(principal, &request.topic).await?.partitions;
+        let partitions = self.partitions.get_topic(principal, &request.topic).await?.partitions;
         let counts = self.count_letters(principal, &returned, &partitions).await;
         let waiting = counts.filter(|_| request.group.is_empty()).map(|it| it.waiting);
         let expire =
@@ -92,11 +92,11 @@ impl Service {
             self.store_returned_letters(principal, &returned).await?;
             returned = self.fetch_returned(&topic).await?;
         }
-        let committed = match self.queue(&request.group, 0).is_ok() {
+        let committed = match self.queue_service.queue(&request.group, 0).is_ok() {
             true => {
                 self.node
                     .retries(RetryMode::Read(COORDINATOR), None)
-                    .run(|| self.fetch_offsets_anywhere(&request.group))
+                    .run(|| self.offsets.fetch_anywhere(&request.group))
                     .await?
                     .offsets
             }
@@ -129,7 +129,7 @@ impl Service {
 
 /// One step's pass over a partition's letters.
 struct Pass<'a> {
-    service: &'a Service,
+    service: &'a DeadLetterService,
     principal: &'a Principal,
     in_flight: &'a InFlight,
     request: &'a Request,
@@ -180,14 +180,15 @@ impl Pass<'_> {
             records_max: u32::try_from(end - position).unwrap_or(u32::MAX).min(PAGE_LETTERS) + 1,
             ..Default::default()
         };
-        let (page, _memory) = match service.fetch(principal, fetch, Isolation::Committed).await {
-            Ok(fetched) => fetched,
-            Err(error) => {
-                self.position = error.log_start_above(position).ok_or(error)?;
-                self.outcome.expired += self.returned.expire(partition, self.position);
-                return Ok(false);
-            }
-        };
+        let (page, _memory) =
+            match service.consume.fetch(principal, fetch, Isolation::Committed).await {
+                Ok(fetched) => fetched,
+                Err(error) => {
+                    self.position = error.log_start_above(position).ok_or(error)?;
+                    self.outcome.expired += self.returned.expire(partition, self.position);
+                    return Ok(false);
+                }
+            };
         self.outcome.expired += self.returned.expire(partition, page.log_start_offset);
         // A letter is closed together with the markers and gaps around it.
         let (mut due, mut start) = (Vec::new(), position);
@@ -203,7 +204,7 @@ impl Pass<'_> {
         }
         if request.action() == DeadLetterAction::Redrive {
             let valid = due.iter().filter(|it| self.destination(&it.0).is_ok());
-            service.check_may_publish(principal, valid.map(|it| &it.0.original_topic))?;
+            service.offsets.check_may_publish(principal, valid.map(|it| &it.0.original_topic))?;
         }
         for (letter, record, offsets) in due {
             let is_late = self.position > position && self.is_late();
@@ -242,7 +243,7 @@ impl Pass<'_> {
                     .is_some_and(|at| at.partition == it.partition && at.offset < it.offset)
         };
         if self.committed.iter().any(has_passed)
-            || !self.service.is_letter_of_queue(self.principal, topic, group, origin)
+            || !self.service.queue_service.is_letter_of_queue(self.principal, topic, group, origin)
         {
             return Ok(());
         }
@@ -256,7 +257,7 @@ impl Pass<'_> {
         let (topic, origin) = (&self.request.topic, &letter.original_topic);
         let found = self.service.node.topic(origin, "");
         if !self.request.republish
-            && self.service.may_see(self.principal, Resource::Topic(origin))
+            && self.service.authorizer.may_see(self.principal, Resource::Topic(origin))
             && found.is_ok_and(|it| TopicConfig::read(&it.config).compact)
         {
             let why = format!(
@@ -288,8 +289,11 @@ impl Pass<'_> {
         let idempotency_key = Some(self.idempotency_key(letter, original.offset, &event));
         let copy = v1::Record { headers, ..event };
         let bytes = Some(copy.encoded_len() as u64);
-        let permit =
-            self.service.begin_publish(self.principal, &letter.original_topic, bytes).await?;
+        let permit = self
+            .service
+            .produce
+            .begin_publish(self.principal, &letter.original_topic, bytes)
+            .await?;
         let conditions = (!self.request.again && !permit.predates_conditions())
             .then(|| v1::PublishConditions { idempotency_key, ..Default::default() });
         let records = vec![(Some(original.partition), copy)];

@@ -8,6 +8,7 @@ mod queue;
 mod returned;
 mod topic_locks;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -21,11 +22,20 @@ use highwater_proto::v1::{
 use prost::Message as _;
 
 pub(crate) use self::returned::{LetterCounts, ReturnedLetters};
-use super::cluster::visible::count;
-use super::queues::{check_max, count_or, invalid};
-use super::{CallError, Isolation, Service};
+use super::authorizer::Authorizer;
+use super::consume::ConsumeService;
+use super::error::invalid;
+use super::offsets::OffsetService;
+use super::partitions::PartitionService;
+use super::produce::ProduceService;
+use super::queues::redrive::bounded_ranges;
+use super::queues::{QueueService, check_max, count_or};
+use super::wiring::Shared;
+use super::{CallError, Isolation, count};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::Node;
+use crate::env::Clock;
 use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::queues::letters_done;
@@ -44,9 +54,43 @@ struct Redrives {
     cursors: queue::KeptCursors,
 }
 
-impl Service {
+/// Counts dead letters, and runs the steps of actions on them.
+pub(crate) struct DeadLetterService {
+    node: Node,
+    clock: Arc<dyn Clock>,
+    authorizer: Arc<Authorizer>,
+    partitions: Arc<PartitionService>,
+    consume: Arc<ConsumeService>,
+    produce: Arc<ProduceService>,
+    offsets: Arc<OffsetService>,
+    queue_service: Arc<QueueService>,
+    redrives: Redrives,
+}
+
+impl DeadLetterService {
+    pub(super) fn new(
+        shared: &Shared,
+        partitions: &Arc<PartitionService>,
+        consume: &Arc<ConsumeService>,
+        produce: &Arc<ProduceService>,
+        offsets: &Arc<OffsetService>,
+        queue_service: &Arc<QueueService>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            clock: Arc::clone(&shared.clock),
+            authorizer: Arc::clone(&shared.authorizer),
+            partitions: Arc::clone(partitions),
+            consume: Arc::clone(consume),
+            produce: Arc::clone(produce),
+            offsets: Arc::clone(offsets),
+            queue_service: Arc::clone(queue_service),
+            redrives: Redrives::default(),
+        })
+    }
+
     /// Performs one step of an action on dead letters.
-    pub(crate) async fn process_dead_letters(
+    pub(crate) async fn process(
         &self,
         principal: &Principal,
         in_flight: &InFlight,
@@ -58,7 +102,7 @@ impl Service {
             false => Some(self.authorize_queue_letters(principal, &request).await?),
         };
         let topic = queue.as_ref().map_or(&request.topic, |it| &it.settings.dead_letter_topic);
-        self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
         let mut cursor = match self.letter_cursor(principal, topic, &request).await {
             // The queue still reports the letters that were deleted with their topic.
             Err(error) if queue.is_some() && error.reason() == "UNKNOWN_TOPIC" => {
@@ -67,7 +111,7 @@ impl Service {
             cursor => cursor?,
         };
         let partitions = match &queue {
-            Some(queue) => count(self.queue_topic(queue)?.partitions.len()),
+            Some(queue) => count(self.queue_service.queue_topic(queue)?.partitions.len()),
             None => count(cursor.end_offsets.len()),
         };
         let ranges = bounded_ranges(topic, &request.ranges, &cursor.end_offsets)?;
@@ -146,7 +190,7 @@ impl Service {
         request: &Request,
     ) -> Result<LetterCursor, CallError> {
         if request.cursor.is_empty() {
-            let topic = self.topic(topic, "", false).await?;
+            let topic = self.partitions.topic(topic, "", false).await?;
             // A queue's letters do not wait for the transactions of others in their topic.
             let isolation = if request.queue.is_empty() {
                 Isolation::Committed
@@ -162,7 +206,9 @@ impl Service {
                     position: Some(v1::Position { at: Some(At::End(Default::default())) }),
                     ..Default::default()
                 };
-                cursor.end_offsets.push(self.fetch(principal, end, isolation).await?.0.next_offset);
+                cursor
+                    .end_offsets
+                    .push(self.consume.fetch(principal, end, isolation).await?.0.next_offset);
             }
             return Ok(cursor);
         }
@@ -191,8 +237,12 @@ impl Service {
         };
         let change = format!("{action}{selection} {result}");
         match request.queue.as_str() {
-            "" => self.audit_change(principal, Resource::Topic(&request.topic).to_string(), change),
-            queue => self.audit_queue(principal, Operation::ALTER, queue, change),
+            "" => self.authorizer.audit_change(
+                principal,
+                Resource::Topic(&request.topic).to_string(),
+                change,
+            ),
+            queue => self.queue_service.audit_queue(principal, Operation::ALTER, queue, change),
         }
     }
 }
@@ -220,28 +270,6 @@ fn validate(request: &mut Request) -> Result<(), BrokerError> {
         Err(invalid("ranges", "each must have at least one offset, and no negative one"))
     } else {
         Ok(())
-    }
-}
-
-/// Limits a selection, which is empty for all letters, to the partitions' `ends`.
-fn bounded_ranges(
-    topic: &str,
-    ranges: &[v1::DeadLetterRange],
-    ends: &[i64],
-) -> Result<Vec<v1::DeadLetterRange>, BrokerError> {
-    let whole =
-        |partition| v1::DeadLetterRange { partition, start_offset: 0, end_offset: i64::MAX };
-    let partitions = count(ends.len());
-    let bound = |range: v1::DeadLetterRange| {
-        let partition = range.partition;
-        let unknown =
-            || BrokerError::UnknownPartition { topic: topic.into(), partition, partitions };
-        let end = ends.get(partition as usize).ok_or_else(unknown)?;
-        Ok(v1::DeadLetterRange { end_offset: (*end).clamp(0, range.end_offset), ..range })
-    };
-    match ranges {
-        [] => (0..partitions).map(whole).map(bound).collect(),
-        _ => ranges.iter().copied().map(bound).collect(),
     }
 }
 

@@ -12,14 +12,14 @@ use highwater_proto::queue::RECEIPTS_MAX;
 use highwater_proto::v1::{self, DeadLetterAction};
 use parking_lot::Mutex;
 
-use super::{Outcome, Request, bounded_ranges};
+use super::{DeadLetterService, Outcome, Request};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{QueueId, QueueView};
 use crate::error::BrokerError;
 use crate::net::InFlight;
-use crate::queues::letters_done;
+use crate::service::CallError;
+use crate::service::queues::redrive::{to_response, to_step};
 use crate::service::queues::{count_or, select_partitions};
-use crate::service::{CallError, Service};
 
 /// How long a node keeps a cursor for the next call of `QueueService.Redrive`.
 const CURSOR_IDLE_MAX: Duration = Duration::from_secs(30);
@@ -38,19 +38,19 @@ pub(super) struct KeptCursor {
     expires_at: Duration,
 }
 
-impl Service {
+impl DeadLetterService {
     pub(super) async fn authorize_queue_letters(
         &self,
         principal: &Principal,
         request: &Request,
     ) -> Result<Arc<QueueView>, BrokerError> {
         if request.action() == DeadLetterAction::List {
-            self.authorize(principal, Right::See, Resource::Queue(&request.queue))?;
-            return self.find_queue(&request.queue, 0).await;
+            self.authorizer.authorize(principal, Right::See, Resource::Queue(&request.queue))?;
+            return self.queue_service.find_queue(&request.queue, 0).await;
         }
-        let queue = self.queue_to_operate(principal, &request.queue).await?;
+        let queue = self.queue_service.queue_to_operate(principal, &request.queue).await?;
         if request.republish {
-            self.authorize(principal, Right::Publish, Resource::Topic(&queue.topic))?;
+            self.authorizer.authorize(principal, Right::Publish, Resource::Topic(&queue.topic))?;
         }
         Ok(queue)
     }
@@ -64,8 +64,11 @@ impl Service {
         let request = Some(Request { action: DeadLetterAction::List.into(), ..Default::default() });
         let call =
             Call::Letters(ProcessLetters { request, topic_id: topic_id.into(), from_offset: 0 });
-        let partitions = select_partitions(&*self.queue_topic(queue)?, None)?;
-        let parts = self.call_partitions(queue, partitions, &call).map_err(explain_old_leader);
+        let partitions = select_partitions(&*self.queue_service.queue_topic(queue)?, None)?;
+        let parts = self
+            .queue_service
+            .call_partitions(queue, partitions, &call)
+            .map_err(explain_old_leader);
         let parts: Vec<Outcome> = parts
             .map_ok(|it| it.letters.and_then(|it| it.outcome).unwrap_or_default())
             .try_collect()
@@ -88,7 +91,7 @@ impl Service {
     ) -> Result<ProcessedLetters, CallError> {
         let count_max = step.request.as_ref().map_or(0, |it| it.count_max);
         let is_plain = request.action() == DeadLetterAction::Redrive && request.ranges.is_empty();
-        match self.call_partition(queue, partition, &Call::Letters(step)).await {
+        match self.queue_service.call_partition(queue, partition, &Call::Letters(step)).await {
             Err(error) if is_plain && is_from_old_leader(&error) => {}
             response => {
                 return Ok(response.map_err(explain_old_leader)?.letters.unwrap_or_default());
@@ -98,7 +101,11 @@ impl Service {
         let call =
             Call::Redrive(v1::QueueServiceRedriveRequest { queue: name, count_max, republish });
         let v1::QueueServiceRedriveResponse { reopened, republished, missing, lost, has_more } =
-            self.call_partition(queue, partition, &call).await?.redriven.unwrap_or_default();
+            self.queue_service
+                .call_partition(queue, partition, &call)
+                .await?
+                .redriven
+                .unwrap_or_default();
         // Each such call counts the missing letters again.
         let missing = if has_more { 0 } else { missing };
         let outcome = Outcome { reopened, republished, missing, lost, ..Default::default() };
@@ -112,7 +119,7 @@ impl Service {
         in_flight: &InFlight,
         request: v1::QueueServiceRedriveRequest,
     ) -> Result<v1::QueueServiceRedriveResponse, CallError> {
-        let queue = self.queue_to_operate(principal, &request.queue).await?;
+        let queue = self.queue_service.queue_to_operate(principal, &request.queue).await?;
         let count_max = count_or(request.count_max, RECEIPTS_MAX, RECEIPTS_MAX)?;
         let (key, republish) = ((queue.id, principal.name().to_owned()), request.republish);
         let kept = {
@@ -124,7 +131,7 @@ impl Service {
         let kept = kept.filter(|it| count_max <= it.count_max && republish == it.republish);
         let KeptCursor { cursor, missing, .. } = kept.unwrap_or_default();
         let request = Request { cursor, ..to_step(request) };
-        let mut outcome = self.process_dead_letters(principal, in_flight, request).await?;
+        let mut outcome = self.process(principal, in_flight, request).await?;
         outcome.missing += missing;
         let response = to_response(&outcome, !outcome.cursor.is_empty());
         let Outcome { cursor, missing, .. } = outcome;
@@ -135,44 +142,6 @@ impl Service {
             false => self.redrives.cursors.lock().remove(&key),
         };
         Ok(response)
-    }
-
-    /// Serves a redrive that a node of version 0.3 has authorized and forwarded.
-    pub(in crate::service) async fn redrive_for_old_node(
-        &self,
-        queue: &QueueView,
-        partition: u32,
-        request: v1::QueueServiceRedriveRequest,
-    ) -> Result<v1::QueueServiceRedriveResponse, BrokerError> {
-        let Ok(topic) = self.node.topic(&queue.settings.dead_letter_topic, "") else {
-            return Ok(Default::default());
-        };
-        let ranges = bounded_ranges(&topic.name, &[], &vec![i64::MAX; topic.partitions.len()])?;
-        let request = Some(Request { ranges, ..to_step(request) });
-        let step = ProcessLetters { request, topic_id: topic.id.clone(), from_offset: 0 };
-        let part = self.queues.partition(queue, partition)?.process_letters(step).await?;
-        let has_progress = part.outcome.as_ref().is_none_or(|it| letters_done(it) > 0);
-        Ok(to_response(
-            &part.outcome.unwrap_or_default(),
-            part.next_offset.is_some() && has_progress,
-        ))
-    }
-}
-
-fn to_step(request: v1::QueueServiceRedriveRequest) -> Request {
-    let v1::QueueServiceRedriveRequest { queue, count_max, republish } = request;
-    let action = DeadLetterAction::Redrive.into();
-    Request { action, queue, count_max, republish, ..Default::default() }
-}
-
-fn to_response(outcome: &Outcome, has_more: bool) -> v1::QueueServiceRedriveResponse {
-    let Outcome { reopened, republished, missing, lost, expired, .. } = *outcome;
-    v1::QueueServiceRedriveResponse {
-        reopened,
-        republished,
-        missing,
-        lost: lost + expired,
-        has_more,
     }
 }
 

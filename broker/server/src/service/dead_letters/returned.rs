@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
-use super::COORDINATOR;
+use super::{COORDINATOR, DeadLetterService};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::forwarding::RetryMode;
 use crate::error::BrokerError;
 use crate::groups::{RETURNED_BYTES_MAX, ReturnedOffsets, requeue_group_of};
-use crate::service::{CallError, Isolation, Service, TopicView, offset_range};
+use crate::service::{CallError, Isolation, TopicView, offset_range};
 
 /// Topics whose state is fetched concurrently.
 const LOOKUP_CONCURRENCY: usize = 32;
@@ -93,7 +93,7 @@ impl ReturnedLetters {
     }
 }
 
-impl Service {
+impl DeadLetterService {
     /// Counts the letters in `partitions`. Returns `None` if a leader did not respond, or without
     /// `see` on the topic.
     pub(crate) async fn count_letters(
@@ -102,7 +102,7 @@ impl Service {
         returned: &ReturnedLetters,
         partitions: &[v1::Partition],
     ) -> Option<LetterCounts> {
-        self.authorize(principal, Right::See, Resource::Topic(&returned.topic)).ok()?;
+        self.authorizer.authorize(principal, Right::See, Resource::Topic(&returned.topic)).ok()?;
         let (view, none) = (self.node.shared_view(), ReturnedOffsets::default());
         let (mut logs, mut waiting) = (Vec::new(), Vec::new());
         for it in partitions {
@@ -114,7 +114,7 @@ impl Service {
         }
         // An exactly-once worker's letters are followed by markers, so offsets would count them twice.
         let ranges = [logs, waiting].concat();
-        let backlogs = self.measure(&ranges, Isolation::Committed).await;
+        let backlogs = self.partitions.measure(&ranges, Isolation::Committed).await;
         let counts: Vec<u64> =
             backlogs.into_iter().map(|it| Some(it?.records)).collect::<Option<_>>()?;
         let (all, waiting) = counts.split_at(partitions.len());
@@ -129,11 +129,11 @@ impl Service {
         topics: &[Arc<TopicView>],
     ) -> BTreeMap<String, Option<u64>> {
         let mut partitions: BTreeMap<String, Vec<v1::Partition>> = BTreeMap::new();
-        for (topic, partition) in self.partition_states(principal, topics).await {
+        for (topic, partition) in self.partitions.partition_states(principal, topics).await {
             partitions.entry(topic).or_default().push(partition);
         }
         let names: BTreeSet<&str> = topics.iter().map(|it| it.name.as_str()).collect();
-        let mut queues = self.dead_letter_queues(principal, &names);
+        let mut queues = self.queue_service.dead_letter_queues(principal, &names);
         let give_up_at = self.clock.monotonic() + COUNT_TIMEOUT;
         let counts = stream::iter(topics.to_vec()).map(|topic| {
             let partitions = partitions.remove(&topic.name);
@@ -148,7 +148,7 @@ impl Service {
                     if let Some(queues) = queues {
                         let mut sum = 0;
                         for name in queues {
-                            let queue = self.queue(&name, 0).ok()?;
+                            let queue = self.queue_service.queue(&name, 0).ok()?;
                             sum +=
                                 self.count_queue_letters(&queue, &topic.id).await.ok()?.waiting?;
                         }
@@ -171,8 +171,8 @@ impl Service {
         principal: &Principal,
         topic: &str,
     ) -> Result<ReturnedLetters, CallError> {
-        self.authorize(principal, Right::See, Resource::Topic(topic))?;
-        let topic = self.topic(topic, "", false).await?;
+        self.authorizer.authorize(principal, Right::See, Resource::Topic(topic))?;
+        let topic = self.partitions.topic(topic, "", false).await?;
         self.fetch_returned(&topic).await
     }
 
@@ -182,7 +182,7 @@ impl Service {
         principal: &Principal,
         returned: &ReturnedLetters,
     ) -> Result<(), CallError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(&returned.topic))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&returned.topic))?;
         let offsets = returned.by_partition.iter().map(|(partition, set)| {
             let (offset, metadata) = set.encode();
             v1::CommittedOffset {
@@ -198,7 +198,7 @@ impl Service {
         let request = v1::CommitOffsetsRequest { group, offsets: offsets.collect() };
         self.node
             .retries(RetryMode::IdempotentWrite(COORDINATOR), None)
-            .run(|| self.commit_offsets_anywhere(request.clone()))
+            .run(|| self.offsets.commit_anywhere(request.clone()))
             .await
     }
 
@@ -210,7 +210,7 @@ impl Service {
         let fetched = self
             .node
             .retries(RetryMode::Read(COORDINATOR), None)
-            .run(|| self.fetch_offsets_anywhere(&group))
+            .run(|| self.offsets.fetch_anywhere(&group))
             .await?;
         // Offsets in an earlier topic of this name do not apply.
         let committed = fetched.offsets.iter().filter(|it| it.topic_id == topic.id);

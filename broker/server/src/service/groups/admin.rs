@@ -6,21 +6,23 @@
 use highwater_proto::coverage::Coverage;
 use highwater_proto::v1;
 
+use super::GroupService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::error::BrokerError;
+use crate::cluster::{Node, QueueView};
+use crate::error::{Argument, BrokerError, QueueErrorKind};
 use crate::groups::{DescribedGroup, GroupSummary};
 use crate::service::authorizer::groups::{hide_topics, hide_topics_of_members};
-use crate::service::{CallError, GatheredResults, GroupKind, GroupReport, Service};
+use crate::service::{CallError, GatheredResults, GroupKind, GroupReport};
 
-impl Service {
+impl GroupService {
     /// Lists the visible groups of the whole cluster, by name.
-    pub(crate) async fn list_groups(
+    pub(crate) async fn list(
         &self,
         principal: &Principal,
     ) -> Result<GatheredResults<v1::GroupListing>, BrokerError> {
         let mut groups = self.gather_listings().await?;
-        groups.items.retain(|it| self.may_list_group(principal, &it.group));
+        groups.items.retain(|it| self.authorizer.may_list_group(principal, &it.group));
         Ok(groups)
     }
 
@@ -32,7 +34,7 @@ impl Service {
         kind: GroupKind,
     ) -> Result<(Vec<v1::GroupListing>, Coverage), BrokerError> {
         let (mut listed, coverage) = self.groups_here_with_coverage(kind).await?;
-        listed.retain(|it| self.may_list_group(principal, &it.group));
+        listed.retain(|it| self.authorizer.may_list_group(principal, &it.group));
         Ok((listed, coverage))
     }
 
@@ -49,23 +51,24 @@ impl Service {
             // silently.
             return Err(BrokerError::NotReady { why: "a group coordinator is missing".into() });
         }
-        let sees_all = self.has_permission(principal, Operation::DESCRIBE, Resource::Cluster);
+        let sees_all =
+            self.authorizer.has_permission(principal, Operation::DESCRIBE, Resource::Cluster);
         listed.retain(|it| {
-            (sees_all || self.may_see(principal, Resource::Group(&it.group)))
-                && !self.is_named_after_hidden_topic(principal, &it.group)
+            (sees_all || self.authorizer.may_see(principal, Resource::Group(&it.group)))
+                && !self.authorizer.is_named_after_hidden_topic(principal, &it.group)
         });
         Ok(listed)
     }
 
     /// Describes a group that this node coordinates. Requires `see` on the group.
-    pub(crate) async fn describe_group(
+    pub(crate) async fn describe(
         &self,
         principal: &Principal,
         group: String,
     ) -> Result<v1::GroupServiceDescribeResponse, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Group(&group))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Group(&group))?;
         let mut described = self.describe_group_here(group).await?;
-        hide_topics(&mut described, self.topic_filter(principal));
+        hide_topics(&mut described, self.authorizer.topic_filter(principal));
         Ok(described)
     }
 
@@ -76,24 +79,24 @@ impl Service {
         principal: &Principal,
         group: &str,
     ) -> Result<DescribedGroup, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
         let mut described = self.groups.describe(group).await?;
-        hide_topics_of_members(&mut described, self.topic_filter(principal));
+        hide_topics_of_members(&mut described, self.authorizer.topic_filter(principal));
         Ok(described)
     }
 
     /// The operations that `principal` may do on a group, as Kafka's bit field (KIP-430).
     pub(crate) fn group_operations(&self, principal: &Principal, group: &str) -> i32 {
-        self.authorized_operations(principal, Resource::Group(group))
+        self.authorizer.authorized_operations(principal, Resource::Group(group))
     }
 
     /// Describes a group with its lag, wherever its coordinator is. Requires `see` on the group.
-    pub(crate) async fn group_report(
+    pub(crate) async fn report(
         &self,
         principal: &Principal,
         group: &str,
     ) -> Result<GroupReport, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
         let described = self.describe_groups(vec![group.to_owned()], "").await?;
         let GatheredResults { mut items, failures } =
             self.visible_reports(principal, described).await;
@@ -107,52 +110,55 @@ impl Service {
     }
 
     /// Describes each group in `groups` that exists and is visible, with its lag.
-    pub(crate) async fn group_reports(
+    pub(crate) async fn reports(
         &self,
         principal: &Principal,
         mut groups: Vec<String>,
     ) -> Result<GatheredResults<GroupReport>, BrokerError> {
-        groups.retain(|group| self.may_list_group(principal, group));
+        groups.retain(|group| self.authorizer.may_list_group(principal, group));
         let described = self.describe_groups(groups, "").await?;
         Ok(self.visible_reports(principal, described).await)
     }
 
     /// Describes the visible groups that read a topic, with their lag. Requires `see` on the topic.
-    pub(crate) async fn group_reports_of_topic(
+    pub(crate) async fn reports_of_topic(
         &self,
         principal: &Principal,
         topic: &str,
     ) -> Result<GatheredResults<GroupReport>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Topic(topic))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Topic(topic))?;
         let mut described = self.describe_groups(Vec::new(), topic).await?;
-        described.items.retain(|it| self.may_list_group(principal, &it.group));
+        described.items.retain(|it| self.authorizer.may_list_group(principal, &it.group));
         Ok(self.visible_reports(principal, described).await)
     }
 
     /// Deletes an empty group with its offsets in all topics, or a share group with its own queues.
     /// As in Kafka, DELETE on the group suffices, unless a deny rule protects one of those.
-    pub(crate) async fn delete_group(
+    pub(crate) async fn delete(
         &self,
         principal: &Principal,
         group: &str,
     ) -> Result<(), BrokerError> {
-        self.authorize_group_deletion(principal, group).await?;
+        self.authorizer.authorize_group_deletion(principal, group).await?;
         self.delete_group_here(group).await
     }
 
-    /// Like [`Self::delete_group`], wherever the coordinator is.
-    pub(crate) async fn delete_group_anywhere(
+    /// Like [`Self::delete`], wherever the coordinator is.
+    pub(crate) async fn delete_anywhere(
         &self,
         principal: &Principal,
         group: &str,
     ) -> Result<(), CallError> {
         let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
-        self.at_coordinator(
-            async { Ok(self.delete_group(principal, group).await?) },
-            |address| async move { self.calls.forward_delete_group(&address, request).await.map(drop) },
-        )
-        .await?;
-        self.invalidate_statistics();
+        self.offsets
+            .at_coordinator(
+                async { Ok(self.delete(principal, group).await?) },
+                |address| async move {
+                    self.calls.forward_delete_group(&address, request).await.map(drop)
+                },
+            )
+            .await?;
+        self.statistics_cache.invalidate(&*self.clock);
         Ok(())
     }
 
@@ -163,10 +169,38 @@ impl Service {
         described: GatheredResults<v1::GroupServiceDescribeResponse>,
     ) -> GatheredResults<GroupReport> {
         let GatheredResults { mut items, failures } = described;
-        let mut is_visible = self.topic_filter(principal);
+        let mut is_visible = self.authorizer.topic_filter(principal);
         for group in &mut items {
             hide_topics(group, &mut is_visible);
         }
         GatheredResults { items: self.with_lag(principal, items).await, failures }
+    }
+
+    /// Deletes an empty group of any type that this node coordinates. A share group's own queues go
+    /// first, so that a failed attempt can be repeated.
+    pub(crate) async fn delete_group_here(&self, group: &str) -> Result<(), BrokerError> {
+        let may_create = false;
+        match self.groups.check_share_group_is_empty(group, may_create).await {
+            Ok(()) => {
+                self.node.confirm_metadata().await?;
+                let view = self.node.shared_view();
+                for queue in view.queues.of_share_group(group).cloned().collect::<Vec<_>>() {
+                    delete_if_present(&self.node, &queue).await?;
+                }
+            }
+            Err(error) if Argument::from_error(&error) == Some(Argument::GroupType) => {}
+            Err(error) => return Err(error),
+        }
+        self.groups.delete(group).await
+    }
+}
+
+pub(in crate::service) async fn delete_if_present(
+    node: &Node,
+    queue: &QueueView,
+) -> Result<(), BrokerError> {
+    match node.delete_queue(queue).await {
+        Err(BrokerError::Queue { kind: QueueErrorKind::Unknown, .. }) => Ok(()),
+        deleted => deleted,
     }
 }

@@ -9,12 +9,13 @@ use std::collections::BTreeSet;
 use highwater_proto::coverage::Coverage;
 use highwater_proto::v1;
 
+use super::GroupService;
 use crate::cluster::SharedView;
 use crate::error::BrokerError;
 use crate::groups::OFFSETS_TOPIC;
-use crate::service::{DescribeFor, GroupKind, NodeId, Service, offset_range};
+use crate::service::{DescribeFor, GroupKind, NodeId, offset_range};
 
-impl Service {
+impl GroupService {
     /// Lists the groups that this node coordinates, with the partitions that the list covers.
     pub(super) async fn groups_here_with_coverage(
         &self,
@@ -48,7 +49,7 @@ impl Service {
         responded: &BTreeSet<NodeId>,
     ) -> Vec<u32> {
         let Some(topic) = view.topics.get(OFFSETS_TOPIC) else { return Vec::new() };
-        let now = self.describe_topic(topic, DescribeFor::Health).await.partitions;
+        let now = self.partitions.describe_topic(topic, DescribeFor::Health).await.partitions;
         let uncovered = topic.partitions.iter().zip(now).filter(|(partition, now)| {
             let is_unchanged = view.leaders.get(&partition.group) == Some(&(now.leader, now.epoch));
             !(is_unchanged && offset_range(now).is_some() && responded.contains(&now.leader))

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use futures::future::join_all;
 use highwater_proto::{internal, v1};
 
+use super::GroupService;
 use crate::cluster::peer::PeerError;
 use crate::cluster::{NodeId, SharedView};
 use crate::error::BrokerError;
 use crate::groups::{Activity, DescribedGroup, GroupStatus, GroupType, OFFSETS_TOPIC};
-use crate::service::Service;
 
 /// The most groups that a node describes in response to a query by topic.
 const DESCRIBED_MAX: usize = 100;
@@ -30,7 +30,7 @@ pub(crate) struct GatheredResults<T> {
     pub(crate) failures: Vec<String>,
 }
 
-impl Service {
+impl GroupService {
     /// The groups of one kind that this node coordinates, by name.
     pub(super) async fn listings_here(
         &self,

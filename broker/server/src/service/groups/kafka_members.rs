@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::GroupService;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::classic::consumer::{self, CONSUMER};
 use crate::groups::classic::{ClassicError, JoinRequest, JoinResponse, Reply};
 use crate::groups::{HeartbeatRequest, HeartbeatResponse, MemberError, MemberName};
 use crate::service::authorizer::groups::memoize;
-use crate::service::{NodeId, NodeView, Service};
+use crate::service::{NodeId, NodeView};
 
 /// The longest session and rebalance timeouts of a classic member.
 const TIMEOUT_MAX: Duration = Duration::from_secs(1_800);
@@ -40,14 +41,14 @@ pub(crate) enum HeartbeatError {
     Member(MemberError),
 }
 
-impl Service {
+impl GroupService {
     /// Returns a group's coordinator, and its addresses if they are known. Requires `see`.
     pub(crate) async fn find_coordinator(
         &self,
         principal: &Principal,
         group: &str,
     ) -> Result<(NodeId, Option<NodeView>), BrokerError> {
-        self.authorize(principal, Right::See, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
         let coordinator = self.groups.find(group).await?;
         Ok((coordinator, self.node.shared_view().nodes.get(&coordinator).cloned()))
     }
@@ -59,7 +60,7 @@ impl Service {
         group: &str,
         mut request: JoinRequest,
     ) -> Result<Reply, JoinError> {
-        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))?;
         if request.session_timeout.is_zero() || request.session_timeout > TIMEOUT_MAX {
             return Err(JoinError::InvalidSessionTimeout);
         }
@@ -88,9 +89,9 @@ impl Service {
             topics.extend(consumer::topics_mentioned(subscription));
         }
         // The error names the topic, so it goes only to the audit log.
-        others
-            .difference(&own)
-            .all(|topic| self.authorize(principal, Right::See, Resource::Topic(topic)).is_ok())
+        others.difference(&own).all(|topic| {
+            self.authorizer.authorize(principal, Right::See, Resource::Topic(topic)).is_ok()
+        })
     }
 
     /// Returns a classic member's assignment without hidden topics. The group leader passes the
@@ -104,14 +105,14 @@ impl Service {
         protocol: Option<(String, String)>,
         assignments: Vec<(String, Bytes)>,
     ) -> Result<Reply, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))?;
         let mut reply =
             self.groups.sync_classic(group, member, generation, protocol, assignments).await?;
         // Member IDs are not secret, so this may be another user's assignment.
         if let Reply::Synced(synced) = &mut reply
             && synced.protocol_type == CONSUMER
         {
-            let mut is_visible = self.topic_filter(principal);
+            let mut is_visible = self.authorizer.topic_filter(principal);
             let assigned = consumer::assigned_partitions(&synced.assignment);
             if !assigned.iter().all(|(topic, _)| is_visible(topic)) {
                 synced.assignment = consumer::filter_assignment(&synced.assignment, is_visible);
@@ -128,7 +129,7 @@ impl Service {
         member: MemberName,
         generation: i32,
     ) -> Result<Result<(), ClassicError>, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))?;
         self.groups.heartbeat_classic(group, member, generation).await
     }
 
@@ -139,7 +140,7 @@ impl Service {
         group: &str,
         members: Vec<MemberName>,
     ) -> Result<Vec<Result<(), ClassicError>>, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))?;
         self.groups.leave_classic(group, members).await
     }
 
@@ -151,14 +152,17 @@ impl Service {
         principal: &Principal,
         request: HeartbeatRequest,
     ) -> Result<HeartbeatResponse, HeartbeatError> {
-        self.authorize(principal, Right::Consume, Resource::Group(&request.group))
+        self.authorizer
+            .authorize(principal, Right::Consume, Resource::Group(&request.group))
             .map_err(|error| HeartbeatError::Member(error.into()))?;
         for topic in request.topics.iter().flatten() {
-            self.authorize(principal, Right::See, Resource::Topic(topic))
+            self.authorizer
+                .authorize(principal, Right::See, Resource::Topic(topic))
                 .map_err(|_| HeartbeatError::HiddenTopic)?;
         }
         let (service, principal) = (Arc::clone(self), principal.clone());
-        let is_visible = memoize(move |topic| service.may_see(&principal, Resource::Topic(topic)));
+        let is_visible =
+            memoize(move |topic| service.authorizer.may_see(&principal, Resource::Topic(topic)));
         let response = self.groups.consumer_heartbeat(request, Box::new(is_visible)).await;
         response.map_err(HeartbeatError::Member)
     }

@@ -15,10 +15,12 @@ use std::time::Duration;
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
+use super::GroupService;
 use crate::cluster::{GroupId, PartitionView, SharedView};
 use crate::groups::ObservedGroup;
 use crate::metrics::GroupLag;
-use crate::service::{Isolation, Service};
+use crate::service::Isolation;
+use crate::service::partitions::backlog::PartitionOffset;
 
 /// How long the computed lag is cached.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -28,13 +30,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Concurrent log reads.
 const READ_CONCURRENCY: usize = 16;
 
-/// An offset in a partition. The Raft group identifies the partition even if the topic's name is
-/// reused.
-pub(in crate::service) type PartitionOffset = (GroupId, i64);
-
 /// The state that is kept between refreshes.
 #[derive(Debug, Default)]
-pub(in crate::service) struct LagCache {
+pub(super) struct LagCache {
     refreshed_at: Option<Duration>,
     /// Log start offset and high watermark of each partition whose leader responded to the last
     /// refresh.
@@ -187,7 +185,7 @@ impl LagCache {
     }
 }
 
-impl Service {
+impl GroupService {
     /// Returns the lag of the groups that this node coordinates.
     pub(in crate::service) async fn group_lags(&self) -> Vec<GroupLag> {
         let mut cache = self.lags.lock().await;
@@ -208,15 +206,17 @@ impl Service {
         let positions = positions(&view, observed);
         let placements: BTreeMap<GroupId, &PartitionView> =
             positions.iter().map(|it| (it.placement.group, it.placement)).collect();
-        cache.bounds =
-            self.offset_bounds(&view, &placements.values().copied().collect::<Vec<_>>()).await;
+        cache.bounds = self
+            .partitions
+            .offset_bounds(&view, &placements.values().copied().collect::<Vec<_>>())
+            .await;
         cache.observe_ends(&positions);
         cache.counts.clear();
         let lags = positions.iter().filter_map(|it| cache.partition_lag(it));
         let lagging = lags.filter(|lag| lag.records > 0);
         let ranges = lagging.filter_map(|lag| Some((lag.next, cache.bounds.get(&lag.next.0)?.1)));
         let ranges = ranges.collect();
-        cache.counts = self.count_records(ranges).await;
+        cache.counts = self.partitions.count_records(ranges).await;
         let next = positions.iter().filter_map(|it| Some((it, cache.partition_lag(it)?)));
         let next: HashMap<PartitionOffset, &Position<'_>> = next
             .filter(|(_, lag)| lag.records > 0)
@@ -269,7 +269,8 @@ impl Service {
             ..Default::default()
         };
         // Retention may have deleted the record, which only leaves its age unknown.
-        let (fetched, _) = self.fetch_at_leader(&request, Isolation::Committed).await.ok()?;
+        let (fetched, _) =
+            self.consume.fetch_at_leader(&request, Isolation::Committed).await.ok()?;
         fetched.records.first().map(|record| record.timestamp_ms)
     }
 }

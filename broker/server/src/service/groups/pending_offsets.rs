@@ -2,21 +2,22 @@
 
 use highwater_proto::v1;
 
+use super::GroupService;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::DescribedGroup;
 use crate::replica::TRANSACTIONS_LEVEL;
 use crate::service::partitions::backlog::RESPONSE_TIMEOUT;
-use crate::service::{ConsumptionState, GroupReport, Service};
+use crate::service::{ConsumptionState, GroupReport};
 
-impl Service {
+impl GroupService {
     /// Lists the pending offsets of a group that this node coordinates. Requires `see` on the group.
     pub(crate) async fn list_pending_offsets(
         &self,
         principal: &Principal,
         group: &str,
     ) -> Result<Vec<v1::PendingOffset>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
         let pending = pending_offsets(self.groups.describe(group).await?).collect();
         Ok(self.visible_pending_offsets(principal, pending))
     }
@@ -71,10 +72,10 @@ impl Service {
         principal: &Principal,
         mut offsets: Vec<v1::PendingOffset>,
     ) -> Vec<v1::PendingOffset> {
-        let mut is_topic_visible = self.topic_filter(principal);
+        let mut is_topic_visible = self.authorizer.topic_filter(principal);
         offsets.retain(|it| is_topic_visible(&it.topic));
         for it in &mut offsets {
-            if !self.may_see(principal, Resource::Transaction(&it.transaction)) {
+            if !self.authorizer.may_see(principal, Resource::Transaction(&it.transaction)) {
                 it.transaction.clear();
             }
         }

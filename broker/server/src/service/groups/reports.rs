@@ -11,10 +11,11 @@ use std::sync::Arc;
 use futures::stream::{self, StreamExt};
 use highwater_proto::{stall, v1};
 
+use super::GroupService;
 use super::lag::next_and_lag;
 use crate::access::Principal;
 use crate::cluster::TopicView;
-use crate::service::{DescribeFor, Isolation, Lag, Service, offset_range};
+use crate::service::{DescribeFor, Isolation, Lag, offset_range};
 
 /// Concurrent reads of event timestamps.
 const READ_CONCURRENCY: usize = 16;
@@ -86,7 +87,7 @@ pub(crate) struct PartitionReport {
     pub(crate) stuck_since_ms: Option<i64>,
     /// The open transaction at which the group will have to stop.
     pub(crate) held_by: Option<v1::BlockingTransaction>,
-    /// The offset that a new owner has to wait for. Only [`Service::group_report`] looks it up.
+    /// The offset that a new owner has to wait for. Only [`GroupService::report`] looks it up.
     pub(crate) pending: Option<v1::PendingOffset>,
     pub(crate) flow: ConsumptionState,
 }
@@ -142,7 +143,7 @@ pub(in crate::service) fn stuck_since_ms(
         .filter(|_| is_assigned || state != v1::GroupState::Stable)
 }
 
-impl Service {
+impl GroupService {
     /// Adds the lag to group descriptions. Each topic is queried once, however many groups read it,
     /// and idle partitions stay asleep.
     pub(super) async fn with_lag(
@@ -156,6 +157,7 @@ impl Service {
         let topics: Vec<Arc<TopicView>> =
             names.into_iter().filter_map(|name| view.topics.get(name).cloned()).collect();
         let logs: HashMap<(String, u32), Range<i64>> = self
+            .partitions
             .partitions_of(&topics, DescribeFor::Health)
             .await
             .into_iter()
@@ -192,14 +194,14 @@ impl Service {
                 behind.push(it);
             }
         }
-        let backlogs = self.measure(&ranges, Isolation::Committed).await;
+        let backlogs = self.partitions.measure(&ranges, Isolation::Committed).await;
         for (partition, backlog) in behind.iter_mut().zip(backlogs) {
             if let Some(backlog) = backlog {
                 partition.set_backlog(backlog);
             }
         }
         let blocking = behind.into_iter().filter_map(|it| it.held_by.as_mut()).collect();
-        self.name_transactions(principal, blocking).await;
+        self.transaction_service.name_transactions(principal, blocking).await;
     }
 
     async fn add_time_lag(&self, state: v1::GroupState, partition: &mut PartitionReport) {

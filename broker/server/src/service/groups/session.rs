@@ -9,17 +9,18 @@ use std::collections::BTreeSet;
 use highwater_proto::v1;
 use tokio::sync::{mpsc, watch};
 
+use super::GroupService;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::{
     Heartbeat, JoinSpec, MemberConnection, MemberOffset, MemberProtocol, OwnedPartition, ToMember,
 };
 use crate::net::wait_until_set;
-use crate::service::{FaultPoint, Service};
+use crate::service::FaultPoint;
 
 /// An authorized member's connection to its coordinator.
 pub(crate) struct GroupSession<'a> {
-    service: &'a Service,
+    service: &'a GroupService,
     principal: &'a Principal,
     /// The member's join parameters. `principal` may consume all of its topics.
     spec: JoinSpec,
@@ -31,16 +32,16 @@ pub(crate) struct GroupSession<'a> {
 /// A coordinator's message that only [`GroupSession::open`] can read.
 pub(crate) struct SealedMessage(ToMember);
 
-impl Service {
+impl GroupService {
     /// Joins a group. Requires `consume` on the group and on every topic.
-    pub(crate) async fn join_group<'a>(
+    pub(crate) async fn join<'a>(
         &'a self,
         principal: &'a Principal,
         init: v1::JoinInit,
     ) -> Result<GroupSession<'a>, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(&init.group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(&init.group))?;
         for topic in &init.topics {
-            self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
         }
         let options = self.groups.options();
         let spec = JoinSpec {
@@ -79,7 +80,7 @@ impl GroupSession<'_> {
     /// advances offsets whose records retention has deleted.
     pub(crate) async fn open(&self, SealedMessage(mut message): SealedMessage) -> ToMember {
         let ToMember::Assignment { partitions, .. } = &mut message else { return message };
-        let mut is_visible = self.service.topic_filter(self.principal);
+        let mut is_visible = self.service.authorizer.topic_filter(self.principal);
         let mut is_hidden = |topic: &str| !self.spec.topics.contains(topic) && !is_visible(topic);
         let hidden = partitions.extract_if(.., |it| is_hidden(&it.owned.topic));
         let hidden: Vec<OwnedPartition> = hidden.map(|it| it.owned).collect();
@@ -88,7 +89,7 @@ impl GroupSession<'_> {
             // Their previous reader is already fenced.
             self.connection.release(hidden).await;
         }
-        let skipped = self.service.skip_deleted_offsets(partitions).await;
+        let skipped = self.service.partitions.skip_deleted_offsets(partitions).await;
         if !skipped.is_empty() {
             self.connection.skip_deleted(skipped).await;
         }
@@ -105,9 +106,13 @@ impl GroupSession<'_> {
         let topics: BTreeSet<&str> = offsets.iter().map(|it| it.owned.topic.as_str()).collect();
         for topic in topics {
             if !self.spec.topics.contains(topic) {
-                self.service.authorize(self.principal, Right::Consume, Resource::Topic(topic))?;
+                self.service.authorizer.authorize(
+                    self.principal,
+                    Right::Consume,
+                    Resource::Topic(topic),
+                )?;
             }
-            self.service.check_fault(FaultPoint::Commit, topic)?;
+            self.service.faults.check(FaultPoint::Commit, topic)?;
         }
         self.connection.commit(request_id, offsets).await;
         Ok(())

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use highwater_proto::v1;
 
+use super::MonitoringService;
 use super::outages::{Availability, DeadNode, Outage, is_explained, is_leaderless};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{FAULT_TOLERANT_REPLICAS, NodeId, SharedView, TopicView};
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
-use crate::service::Service;
-use crate::service::cluster::visible::count;
+use crate::service::count;
 
 /// Problems are reported only if a second check after this delay also finds a problem. The second
 /// check filters out replicas that are one heartbeat behind.
@@ -148,18 +148,13 @@ fn is_open(view: &SharedView) -> bool {
     view.access.state() == v1::AuthState::Open && !addresses.all(is_local)
 }
 
-impl Service {
+impl MonitoringService {
     /// The health of the whole cluster. Topics that `principal` may not see count like all others,
     /// but are not named.
     pub(crate) async fn health(&self, principal: &Principal) -> Result<Health, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         let findings = self.examine_twice().await;
         Ok(self.report_health(principal, &findings))
-    }
-
-    pub(in crate::service) fn live_nodes(&self) -> Vec<NodeId> {
-        let view = self.node.shared_view();
-        view.nodes.keys().copied().filter(|node| self.node.is_alive(*node)).collect()
     }
 
     /// Examines the cluster, and once more if there is a problem.
@@ -173,7 +168,7 @@ impl Service {
     }
 
     async fn examine(&self) -> Findings {
-        let mut found = Findings { live_nodes: self.live_nodes(), ..Findings::default() };
+        let mut found = Findings { live_nodes: self.cluster.live_nodes(), ..Findings::default() };
         if self.node.shared_view().cluster_id.is_empty() {
             found.problems.push("the responding node has not joined a cluster yet".to_owned());
             found.problems.extend(self.node.ready_state().checks);
@@ -185,10 +180,10 @@ impl Service {
         let (nodes, wrong_directories, quarantined, partitions, transactions, unwritten) = futures::join!(
             self.node.node_reports(),
             self.node.wrong_directories(),
-            self.quarantined_metadata_replicas(),
-            self.all_partitions(),
-            self.long_open_transactions(),
-            self.unwritten_dead_letters()
+            self.partitions.quarantined_metadata_replicas(),
+            self.partitions.all_partitions(),
+            self.transaction_service.long_open_transactions(),
+            self.queue_service.unwritten_dead_letters()
         );
         let (dead, awaited) = (nodes.unreachable, self.node.awaited_nodes());
         for node in dead.iter().filter_map(|node| view.nodes.get(node)) {
@@ -252,7 +247,7 @@ impl Service {
     /// Puts findings into words, with the names of the topics that `principal` may see.
     pub(super) fn report_health(&self, principal: &Principal, found: &Findings) -> Health {
         let (view, now_ms) = (self.node.shared_view(), self.clock.wall_ms());
-        let name = |topic: &str| self.reported_name(principal, topic);
+        let name = |topic: &str| self.authorizer.reported_name(principal, topic);
         let dead_nodes = found.outages.iter().map(|outage| {
             outage.report(found.availability, self.node.silence_of(outage.node.id), now_ms, name)
         });
@@ -273,7 +268,7 @@ impl Service {
         self.report_missing_replicas(&view, name, &mut health);
         health.in_progress.extend(self.node.in_progress_with_names(name));
         health.notices = self.node.other_clusters();
-        for (node, why) in self.tls_mismatches() {
+        for (node, why) in self.cluster.tls_mismatches() {
             if let Some(dead) = health.dead_nodes.iter_mut().find(|dead| dead.id == node) {
                 dead.remedy = "It is running: correct the internal_tls.mode mismatch.".to_owned();
             }
@@ -285,12 +280,16 @@ impl Service {
             .collect();
         health.advice.extend(self.config.schedules.paused.then(|| PAUSED_NOTICE.to_owned()));
         let transactions = found.transactions.iter();
-        health.advice.extend(transactions.map(|it| self.long_open_notice(principal, it)));
-        health.advice.extend(self.queue_notices(principal, &found.unwritten_dead_letters));
+        health.advice.extend(
+            transactions.map(|it| self.transaction_service.long_open_notice(principal, it)),
+        );
+        health
+            .advice
+            .extend(self.queue_service.queue_notices(principal, &found.unwritten_dead_letters));
         health.advice.extend(self.node.rollback_notice());
-        health.advice.extend(self.weak_tls_notice());
-        health.advice.extend(self.unowned_dead_letters(principal));
-        health.advice.extend(self.short_lived_dead_letters(principal));
+        health.advice.extend(self.cluster.weak_tls_notice());
+        health.advice.extend(self.queue_service.unowned_dead_letters(principal));
+        health.advice.extend(self.topics.short_lived_dead_letters(principal));
         health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
         health
     }
@@ -359,7 +358,7 @@ impl Service {
         principal: &Principal,
         node: NodeId,
     ) -> Result<Health, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         let view = self.node.shared_member_view()?;
         if !view.nodes.contains_key(&node) {
             let known: Vec<String> = view.nodes.keys().map(ToString::to_string).collect();
@@ -375,7 +374,9 @@ impl Service {
         }
         for why in self
             .node
-            .shutdown_blockers_with_names(node, |topic| self.reported_name(principal, topic))
+            .shutdown_blockers_with_names(node, |topic| {
+                self.authorizer.reported_name(principal, topic)
+            })
             .await
         {
             health.problem(why);

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use litemap::LiteMap;
 
+use super::MonitoringService;
 use crate::cluster::{GroupId, METADATA_GROUP};
 use crate::groups::is_dead_letter_topic;
 use crate::metrics::{PartitionFigures, ReplicaFigures, ScrapeFigures, TransactionFigures};
 use crate::replica::PartitionHandle;
 use crate::service::partitions::describe::DescribeFor;
-use crate::service::{Isolation, Service, wire_offset};
+use crate::service::{Isolation, wire_offset};
 
 /// The `topic` label of the metadata group's metrics.
 const METADATA_TOPIC: &str = "__metadata";
@@ -25,13 +26,16 @@ struct PartitionLabels<'a> {
     replicas: usize,
 }
 
-impl Service {
+impl MonitoringService {
     /// Returns the current metrics of the node, its disk, its replicas, and the consumer groups and
     /// transactions that it coordinates.
     pub(crate) async fn scrape_metrics(&self) -> ScrapeFigures {
         let view = self.node.shared_view();
-        let (group_lags, transactions, queues) =
-            futures::join!(self.group_lags(), self.transaction_metrics(), self.queue_metrics());
+        let (group_lags, transactions, queues) = futures::join!(
+            self.group_service.group_lags(),
+            self.transaction_metrics(),
+            self.queue_service.queue_metrics()
+        );
         self.metrics.set_partition_figures(self.partition_metrics().await);
         self.metrics.set_queue_figures(queues);
         self.metrics.set_transaction_figures(transactions);
@@ -65,7 +69,8 @@ impl Service {
                 }
             }
         }
-        let measured = labels.into_iter().zip(self.measure(&logs, Isolation::Committed).await);
+        let measured =
+            labels.into_iter().zip(self.partitions.measure(&logs, Isolation::Committed).await);
         let dead_letters =
             measured.filter_map(|((topic, partition), it)| Some((topic, partition, it?.records)));
         let missing = self.node.topics_missing_replicas();
@@ -117,7 +122,10 @@ impl Service {
         let metadata = metadata.map(|handle| (METADATA_GROUP, handle));
         let in_service: LiteMap<GroupId, PartitionHandle> =
             metadata.into_iter().chain(self.node.replicas()).collect();
-        let led = self.led_partitions_here(in_service.keys().copied(), DescribeFor::Health).await;
+        let led = self
+            .partitions
+            .led_partitions_here(in_service.keys().copied(), DescribeFor::Health)
+            .await;
         let in_sync: HashMap<GroupId, usize> =
             led.into_iter().map(|(group, state)| (group, state.in_sync.len())).collect();
         // A Raft group without a topic is about to be deleted.

@@ -24,16 +24,17 @@ pub(crate) use self::snapshot::{
     ClientStatistics, GroupStatistics, NodeStatistics, Throughput, TopicStatistics,
 };
 pub(crate) use self::visible::{Statistics, TopicOrder};
+use super::MonitoringService;
 use super::health::{Findings, Health};
 use crate::access::{AuthMethod, CLIENT_ID_BYTES_MAX, Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::net::{ClientIdentity, ClientListing, ConnectedClients};
-use crate::service::Service;
-use crate::service::groups::lag::PartitionOffset;
+use crate::service::invalidation::Invalidation;
+use crate::service::partitions::backlog::PartitionOffset;
 
 /// What a node keeps for the console's statistics.
 #[derive(Default)]
-pub(in crate::service) struct Monitor {
+pub(super) struct Monitor {
     meter: Mutex<Meter>,
     clients: Arc<ConnectedClients>,
     snapshot: Arc<Cached<Snapshot>>,
@@ -42,7 +43,13 @@ pub(in crate::service) struct Monitor {
     timestamps: Mutex<HashMap<PartitionOffset, i64>>,
 }
 
-impl Service {
+impl Monitor {
+    pub(super) fn new(invalidation: Invalidation) -> Self {
+        Self { snapshot: Arc::new(Cached::new(invalidation)), ..Self::default() }
+    }
+}
+
+impl MonitoringService {
     /// Returns recent statistics of the topics, groups, nodes and clients that `principal` may see.
     pub(crate) async fn statistics(self: &Arc<Self>, principal: &Principal) -> Arc<Statistics> {
         let service = Arc::clone(self);
@@ -56,9 +63,10 @@ impl Service {
         self: &Arc<Self>,
         principal: &Principal,
     ) -> Result<Health, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         let cached = &self.monitor.health;
-        if cached.latest().is_some_and(|findings| findings.live_nodes != self.live_nodes()) {
+        if cached.latest().is_some_and(|findings| findings.live_nodes != self.cluster.live_nodes())
+        {
             cached.invalidate(&*self.clock);
         }
         let service = Arc::clone(self);
@@ -71,11 +79,6 @@ impl Service {
         };
         let findings = cached.get(&self.clock, &self.tasks, examine).await;
         Ok(self.report_health(principal, &findings))
-    }
-
-    /// Makes the next statistics reflect a change that a user has just made.
-    pub(in crate::service) fn invalidate_statistics(&self) {
-        self.monitor.snapshot.invalidate(&*self.clock);
     }
 
     /// Lists a connection among the connected clients, as the sender of its first request.

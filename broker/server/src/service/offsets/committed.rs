@@ -5,33 +5,35 @@ use std::collections::BTreeSet;
 use futures::stream::{StreamExt, TryStreamExt};
 use highwater_proto::v1;
 
+use super::OffsetService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
 use crate::groups::{CommittedOffset, NewOffset};
+use crate::service::FaultPoint;
 use crate::service::consume::fetch::start;
+use crate::service::cursors::cursor::Cursor;
 use crate::service::error::{CallError, from_peer};
-use crate::service::{Cursor, FaultPoint, Service};
 
 /// The number of positions that a reset resolves concurrently.
 const LOOKUP_CONCURRENCY: usize = 16;
 /// The feature level from which every coordinator stores a forwarded cursor that moves backwards.
 const CURSOR_REWIND_LEVEL: u32 = 6;
 
-impl Service {
+impl OffsetService {
     /// Commits offsets of an empty group that this node coordinates, all or none. Offsets only
     /// move forward. Requires `consume` on the group and on every topic.
-    pub(crate) async fn commit_offsets(
+    pub(crate) async fn commit(
         &self,
         principal: &Principal,
         request: v1::CommitOffsetsRequest,
     ) -> Result<v1::CommitOffsetsResponse, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(&request.group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(&request.group))?;
         let topics: BTreeSet<&str> = request.offsets.iter().map(|it| it.topic.as_str()).collect();
         for topic in topics {
-            self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
-            self.check_fault(FaultPoint::Commit, topic)?;
+            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+            self.faults.check(FaultPoint::Commit, topic)?;
         }
         let offsets = request.offsets.into_iter().map(new_offset).collect();
         self.groups.commit(&request.group, offsets).await?;
@@ -40,21 +42,21 @@ impl Service {
 
     /// Returns the offsets of a group that this node coordinates, in the topics that `principal`
     /// may see. Requires `see` on the group.
-    pub(crate) async fn fetch_offsets(
+    pub(crate) async fn fetch(
         &self,
         principal: &Principal,
         group: &str,
     ) -> Result<v1::FetchOffsetsResponse, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
         let mut fetched = self.fetch_offsets_here(group).await?;
-        let mut is_visible = self.topic_filter(principal);
+        let mut is_visible = self.authorizer.topic_filter(principal);
         fetched.offsets.retain(|it| is_visible(&it.topic));
         Ok(fetched)
     }
 
     /// Resets the offsets of an empty group that this node coordinates. Requires `admin` on the
     /// group and `see` on the topic.
-    pub(crate) async fn reset_offsets(
+    pub(crate) async fn reset(
         &self,
         principal: &Principal,
         request: v1::ResetOffsetsRequest,
@@ -63,16 +65,16 @@ impl Service {
         self.reset_offsets_here(request).await
     }
 
-    /// Like [`Self::reset_offsets`], wherever the coordinator is. A dry run requires only `see` on
+    /// Like [`Self::reset`], wherever the coordinator is. A dry run requires only `see` on
     /// the group and the topic, since that permission already reveals the same offsets.
-    pub(crate) async fn reset_offsets_anywhere(
+    pub(crate) async fn reset_anywhere(
         &self,
         principal: &Principal,
         request: v1::ResetOffsetsRequest,
     ) -> Result<v1::ResetOffsetsResponse, CallError> {
         if request.dry_run {
-            self.authorize(principal, Right::See, Resource::Group(&request.group))?;
-            self.authorize(principal, Right::See, Resource::Topic(&request.topic))?;
+            self.authorizer.authorize(principal, Right::See, Resource::Group(&request.group))?;
+            self.authorizer.authorize(principal, Right::See, Resource::Topic(&request.topic))?;
         } else {
             self.authorize_reset(principal, &request).await?;
         }
@@ -83,7 +85,7 @@ impl Service {
         });
         let reset = reset.await?;
         if !is_dry_run {
-            self.invalidate_statistics();
+            self.statistics_cache.invalidate(&*self.clock);
         }
         Ok(reset)
     }
@@ -95,7 +97,9 @@ impl Service {
         principal: &Principal,
         mut topics: impl Iterator<Item = &'a String>,
     ) -> Result<(), BrokerError> {
-        topics.try_for_each(|it| self.authorize(principal, Right::Publish, Resource::Topic(it)))
+        topics.try_for_each(|it| {
+            self.authorizer.authorize(principal, Right::Publish, Resource::Topic(it))
+        })
     }
 
     async fn authorize_reset(
@@ -103,8 +107,10 @@ impl Service {
         principal: &Principal,
         request: &v1::ResetOffsetsRequest,
     ) -> Result<(), BrokerError> {
-        self.authorize_admin(principal, Operation::ALTER, Resource::Group(&request.group)).await?;
-        self.authorize(principal, Right::See, Resource::Topic(&request.topic))
+        self.authorizer
+            .authorize_admin(principal, Operation::ALTER, Resource::Group(&request.group))
+            .await?;
+        self.authorizer.authorize(principal, Right::See, Resource::Topic(&request.topic))
     }
 
     /// Returns the offset to which a reset would move each partition.
@@ -112,7 +118,7 @@ impl Service {
         &self,
         request: &v1::ResetOffsetsRequest,
     ) -> Result<Vec<v1::CommittedOffset>, CallError> {
-        let topic = self.topic(&request.topic, "", false).await?;
+        let topic = self.partitions.topic(&request.topic, "", false).await?;
         let all = 0..u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
         let partitions = match request.partitions.is_empty() {
             true => all.collect(),
@@ -132,7 +138,7 @@ impl Service {
         partition: u32,
     ) -> Result<v1::CommittedOffset, CallError> {
         let to = request.to.unwrap_or(start());
-        let offset = self.offset_of(&request.topic, topic_id, partition, to).await?;
+        let offset = self.cursors.offset_of(&request.topic, topic_id, partition, to).await?;
         Ok(v1::CommittedOffset {
             topic: request.topic.clone(),
             topic_id: topic_id.to_owned(),
@@ -182,7 +188,7 @@ impl Service {
     }
 
     /// Returns a group's committed offsets, wherever its coordinator is.
-    pub(in crate::service) async fn fetch_offsets_anywhere(
+    pub(in crate::service) async fn fetch_anywhere(
         &self,
         group: &str,
     ) -> Result<v1::FetchOffsetsResponse, CallError> {
@@ -222,12 +228,12 @@ impl Service {
         group: &str,
         cursor: &Cursor,
     ) -> Result<(), CallError> {
-        self.authorize(principal, Right::Consume, Resource::Group(group))?;
-        self.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
-        self.check_cursor(cursor).await?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
+        self.cursors.check_cursor(cursor).await?;
         // The coordinator assumes that a new commit refers to the current log, so first rewind any
         // position that a recovery has truncated.
-        let cursor = &self.rewind_truncated(cursor).await?;
+        let cursor = &self.cursors.rewind_truncated(cursor).await?;
         if self.node.feature_level() < CURSOR_REWIND_LEVEL {
             self.reject_rewind(group, cursor).await?;
         }
@@ -240,11 +246,11 @@ impl Service {
         };
         let offsets = cursor.next.iter().map(offset).collect();
         let request = v1::CommitOffsetsRequest { group: group.to_owned(), offsets };
-        self.commit_offsets_anywhere(request).await
+        self.commit_anywhere(request).await
     }
 
     /// Like [`Self::commit_offsets_here`], wherever the coordinator is.
-    pub(in crate::service) async fn commit_offsets_anywhere(
+    pub(in crate::service) async fn commit_anywhere(
         &self,
         request: v1::CommitOffsetsRequest,
     ) -> Result<(), CallError> {
@@ -258,7 +264,7 @@ impl Service {
 
     /// Rejects a cursor that an older coordinator would accept without storing it.
     async fn reject_rewind(&self, group: &str, cursor: &Cursor) -> Result<(), CallError> {
-        let committed = self.fetch_offsets_anywhere(group).await?.offsets;
+        let committed = self.fetch_anywhere(group).await?.offsets;
         let is_ahead = |it: &v1::CommittedOffset| {
             it.topic_id == cursor.topic_id
                 && cursor.next.get(&it.partition).is_some_and(|next| *next < it.offset)
@@ -269,6 +275,36 @@ impl Service {
         let why = "is before the group's committed offsets, which is possible only after \
                    'broker-cli cluster finalize'; until then, use 'broker-cli group reset-offsets'";
         Err(BrokerError::InvalidArgument { field: "next".to_owned(), why: why.to_owned() }.into())
+    }
+
+    /// Returns a cursor at a group's committed offsets. Partitions without one start at `position`.
+    pub(crate) async fn cursor_of_group(
+        &self,
+        principal: &Principal,
+        group: &str,
+        topic: &str,
+        partition: Option<u32>,
+        position: v1::Position,
+    ) -> Result<Cursor, CallError> {
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))?;
+        let mut cursor = self.cursors.open(principal, topic, partition, position).await?;
+        let mut committed = self.fetch_anywhere(group).await?.offsets;
+        // Offsets in an earlier topic of this name do not apply.
+        committed.retain(|it| it.topic == topic && it.topic_id == cursor.topic_id);
+        // A commit of a cursor over all partitions covers partitions 0 to n - 1. Any other
+        // partitions were added after that commit, so start them at offset 0. Starting at the end
+        // would skip events that the group has not read.
+        let is_prefix = committed.iter().all(|it| (it.partition as usize) < committed.len());
+        let is_end = matches!(position.at, Some(v1::position::At::End(_)));
+        if cursor.covers_all_partitions && is_end && is_prefix && !committed.is_empty() {
+            cursor.next.values_mut().for_each(|next| *next = 0);
+        }
+        for committed in committed {
+            if let Some(next) = cursor.next.get_mut(&committed.partition) {
+                *next = committed.offset;
+            }
+        }
+        Ok(cursor)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use super::OffsetService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -10,7 +11,6 @@ use crate::groups::{
     CommitRejection, CommittedOffset, FetchedOffsets, KafkaCommitResult, MemberError, MemberName,
     NewOffset, OffsetRejection, TopicPartition,
 };
-use crate::service::Service;
 
 /// Why one partition of a request was left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub(crate) struct VisibleOffsets {
     pub(crate) denied: BTreeSet<String>,
 }
 
-impl Service {
+impl OffsetService {
     /// Commits offsets for a member of either Kafka protocol, or for a non-member if the group is
     /// empty. Requires `consume` on the group, and rejects the partitions of topics without
     /// `consume`.
@@ -94,7 +94,9 @@ impl Service {
     where
         Stored: Future<Output = Result<KafkaCommitResult, BrokerError>>,
     {
-        if let Err(error) = self.authorize(principal, Right::Consume, Resource::Group(group)) {
+        if let Err(error) =
+            self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))
+        {
             return CommitOutcome::failed(CommitError::Group(error));
         }
         let partitions = offsets.iter().map(|it| (it.topic.as_str(), it.partition));
@@ -126,13 +128,14 @@ impl Service {
         group: &str,
         requested: BTreeSet<&str>,
     ) -> Result<VisibleOffsets, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Group(group))?;
-        let is_denied =
-            |topic: &&str| self.authorize(principal, Right::See, Resource::Topic(topic)).is_err();
+        self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
+        let is_denied = |topic: &&str| {
+            self.authorizer.authorize(principal, Right::See, Resource::Topic(topic)).is_err()
+        };
         let denied = requested.into_iter().filter(is_denied).map(str::to_owned).collect();
         let FetchedOffsets { committed, mut pending, mut abandoned } =
             self.groups.fetch(group).await?;
-        let mut is_visible = self.topic_filter(principal);
+        let mut is_visible = self.authorizer.topic_filter(principal);
         let offsets = committed.into_iter().filter(|((topic, _), _)| is_visible(topic)).collect();
         pending.retain(|(topic, _)| is_visible(topic));
         abandoned.retain(|partition| pending.contains(partition));
@@ -141,13 +144,15 @@ impl Service {
 
     /// Deletes committed offsets, and returns the partitions that were rejected. Requires DELETE on
     /// the group, and rejects the partitions of topics without `consume`.
-    pub(crate) async fn delete_offsets(
+    pub(crate) async fn delete(
         &self,
         principal: &Principal,
         group: &str,
         mut partitions: Vec<TopicPartition>,
     ) -> Result<HashMap<TopicPartition, PartitionError>, BrokerError> {
-        self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
+        self.authorizer
+            .authorize_admin(principal, Operation::DELETE, Resource::Group(group))
+            .await?;
         let requested = partitions.iter().map(|(topic, partition)| (topic.as_str(), *partition));
         let mut rejected = self.reject_partitions(principal, requested);
         partitions.retain(|partition| !rejected.contains_key(partition));
@@ -169,7 +174,8 @@ impl Service {
             if topic.is_empty() {
                 return Err(PartitionError::UnknownPartition);
             }
-            self.authorize(principal, Right::Consume, Resource::Topic(topic))
+            self.authorizer
+                .authorize(principal, Right::Consume, Resource::Topic(topic))
                 .map_err(|_| PartitionError::TopicDenied)?;
             match self.node.topic(topic, "") {
                 Ok(topic) => Ok(Some(topic.partitions.len())),

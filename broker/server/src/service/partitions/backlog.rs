@@ -1,6 +1,6 @@
 //! Measures what a consumer can read in ranges of offsets, at the partitions' leaders (ADR 46).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,18 +9,14 @@ use futures::future::join_all;
 use highwater_proto::internal::{GroupRange, MeasureBacklogsRequest};
 use highwater_proto::v1;
 
+use super::PartitionService;
 use super::record_counter::{END_READS_MAX, RecordCounter};
-use crate::access::{Principal, Resource, Right};
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, TRANSACTIONS_LEVEL, Visibility};
-use crate::service::groups::lag::PartitionOffset;
 use crate::service::isolation::Isolation;
-use crate::service::{Service, wire_offset};
-use crate::transactions::{PAGE_MAX, UNFINISHED_STATES};
+use crate::service::{run_blocking, wire_offset};
 
-/// The most ranges in a client's request.
-const RANGES_MAX: usize = 1_000;
 /// Maximum reads to count the records of one range.
 const COUNT_READS_MAX: u32 = 8;
 /// After this time, a leader only finds the last record of each remaining range of a request.
@@ -33,42 +29,11 @@ pub(in crate::service) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2)
 /// Offsets of a partition, which its Raft group identifies.
 pub(in crate::service) type OffsetRange = (GroupId, Range<i64>);
 
-impl Service {
-    /// Measures ranges of a topic. Requires `see` on the topic.
-    pub(crate) async fn measure_topic(
-        &self,
-        principal: &Principal,
-        request: &v1::BacklogServiceMeasureRequest,
-        isolation: Isolation,
-    ) -> Result<Vec<v1::PartitionBacklog>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Topic(&request.topic))?;
-        let invalid = |why| BrokerError::InvalidArgument { field: "ranges".to_owned(), why };
-        let count = request.ranges.len();
-        if count > RANGES_MAX {
-            return Err(invalid(format!("{count} exceeds the maximum of {RANGES_MAX}")));
-        }
-        let topic = self.topic(&request.topic, "", false).await?;
-        let locate = |&v1::PartitionRange { partition, start, end }| {
-            if start < 0 || end < start {
-                return Err(invalid(format!("{start} to {end} is not a valid range of offsets")));
-            }
-            // The client may know of a new partition before this node does.
-            Ok(topic.partitions.get(partition as usize).map(|it| (it.group, start..end)))
-        };
-        let located: Vec<_> = request.ranges.iter().map(locate).collect::<Result<_, _>>()?;
-        let ranges: Vec<OffsetRange> = located.iter().flatten().cloned().collect();
-        let mut measured = self.measure(&ranges, isolation).await.into_iter();
-        let mut backlogs: Vec<v1::PartitionBacklog> = located
-            .iter()
-            .map(|range| range.as_ref().and_then(|_| measured.next()?).unwrap_or_default())
-            .collect();
-        if request.wants_names {
-            let blocking = backlogs.iter_mut().filter_map(|it| it.held_by.as_mut()).collect();
-            self.name_transactions(principal, blocking).await;
-        }
-        Ok(backlogs)
-    }
+/// An offset in a partition. The Raft group identifies the partition even if the topic's name is
+/// reused.
+pub(in crate::service) type PartitionOffset = (GroupId, i64);
 
+impl PartitionService {
     /// Counts the committed records of ranges, by their start. Omits a range if its leader does not
     /// respond.
     pub(in crate::service) async fn count_records(
@@ -158,35 +123,7 @@ impl Service {
             };
             Ok(ranges.into_iter().map(measure_one).map(Option::unwrap_or_default).collect())
         };
-        self.run_blocking("counting records", measure_all).await
-    }
-
-    /// Fills in the names of the transactions that `principal` may see.
-    pub(in crate::service) async fn name_transactions(
-        &self,
-        principal: &Principal,
-        blocking: Vec<&mut v1::BlockingTransaction>,
-    ) {
-        let producer_ids: BTreeSet<i64> = blocking.iter().map(|it| it.producer_id).collect();
-        if producer_ids.is_empty() {
-            return;
-        }
-        let request = v1::TransactionServiceListRequest {
-            producer_ids: producer_ids.into_iter().take(PAGE_MAX as usize).collect(),
-            states: UNFINISHED_STATES.map(i32::from).into(),
-            ..Default::default()
-        };
-        let listing = self.list_transactions(principal, request, None);
-        // The producer ID still identifies a transaction if a coordinator does not respond.
-        let Ok(Ok(listed)) = tokio::time::timeout(RESPONSE_TIMEOUT, listing).await else { return };
-        let names: HashMap<i64, String> = listed
-            .transactions
-            .into_iter()
-            .filter_map(|it| Some((it.producer?.id, it.name)))
-            .collect();
-        for transaction in blocking {
-            transaction.name = names.get(&transaction.producer_id).cloned().unwrap_or_default();
-        }
+        run_blocking(&self.tasks, "counting records", measure_all).await
     }
 }
 

@@ -10,12 +10,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use highwater_proto::{internal, v1};
 
+use super::PartitionService;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::complete;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, PartitionView, SharedView, TopicView};
 use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, PartitionStatus};
-use crate::service::{Service, wire_offset};
+use crate::service::wire_offset;
 
 /// Timeout for a node's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,14 +42,14 @@ struct GroupState {
     quarantined: Vec<v1::QuarantinedReplica>,
 }
 
-impl Service {
+impl PartitionService {
     /// A topic with the confirmed offsets of its partitions.
     pub(crate) async fn get_topic(
         &self,
         principal: &Principal,
         name: &str,
     ) -> Result<v1::Topic, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Topic(name))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Topic(name))?;
         let topic = self.node.topic(name, "")?;
         Ok(self.describe_permitted(principal, &topic, DescribeFor::EndOffsets).await)
     }
@@ -60,7 +61,9 @@ impl Service {
         principal: &Principal,
         topics: &[Arc<TopicView>],
     ) -> Vec<(String, v1::Partition)> {
-        let visible = topics.iter().filter(|it| self.may_see(principal, Resource::Topic(&it.name)));
+        let visible = topics
+            .iter()
+            .filter(|it| self.authorizer.may_see(principal, Resource::Topic(&it.name)));
         self.partitions_of(&visible.cloned().collect::<Vec<_>>(), DescribeFor::Health).await
     }
 
@@ -72,7 +75,7 @@ impl Service {
         purpose: DescribeFor,
     ) -> v1::Topic {
         let mut described = self.describe_topic(topic, purpose).await;
-        if !self.may_see_config(principal, &topic.name) {
+        if !self.authorizer.may_see_config(principal, &topic.name) {
             described.config.clear();
         }
         described

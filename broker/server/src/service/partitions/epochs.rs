@@ -8,13 +8,14 @@ use highwater_proto::epochs::{last_before_recovery, truncated_to};
 use highwater_proto::v1;
 use highwater_proto::v1::find_epoch_request::Target;
 
+use super::PartitionService;
 use super::positions::check_epoch;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::replica::{EpochEnd, PartitionHandle};
 use crate::service::error::{CallError, from_peer};
-use crate::service::{Service, wire_offset};
+use crate::service::{run_blocking, wire_offset};
 
 /// The leader epoch whose end to look up.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +26,7 @@ pub(crate) enum EpochQuery {
     UntilRecovery(i32),
 }
 
-impl Service {
+impl PartitionService {
     /// Returns the offset at which a reader must continue if a recovery has truncated the log
     /// before its `position`.
     ///
@@ -64,7 +65,7 @@ impl Service {
         principal: &Principal,
         request: &v1::FindEpochRequest,
     ) -> Result<v1::FindEpochResponse, CallError> {
-        self.authorize(principal, Right::See, Resource::Topic(&request.topic))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Topic(&request.topic))?;
         self.find_epoch_at_leader(request).await
     }
 
@@ -119,8 +120,9 @@ impl Service {
         known_epoch: i32,
     ) -> Result<Option<EpochEnd>, BrokerError> {
         // Kafka also serves this to holders of CLUSTER_ACTION, such as replication tools.
-        if !self.has_permission(principal, Operation::CLUSTER_ACTION, Resource::Cluster) {
-            self.authorize(principal, Right::See, Resource::Topic(topic))?;
+        if !self.authorizer.has_permission(principal, Operation::CLUSTER_ACTION, Resource::Cluster)
+        {
+            self.authorizer.authorize(principal, Right::See, Resource::Topic(topic))?;
         }
         let (_, handle) = self.node.route(topic, "", partition)?;
         check_epoch(&handle, known_epoch)?;
@@ -152,7 +154,8 @@ impl Service {
         leader_epoch: u64,
     ) -> Result<EpochEnd, BrokerError> {
         let handle = handle.clone();
-        self.run_blocking("finding a leader epoch", move || handle.epoch_end(leader_epoch)).await
+        run_blocking(&self.tasks, "finding a leader epoch", move || handle.epoch_end(leader_epoch))
+            .await
     }
 }
 

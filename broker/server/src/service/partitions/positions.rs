@@ -2,11 +2,12 @@
 
 use highwater_proto::epochs::may_span_recovery;
 
+use super::PartitionService;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
 use crate::service::isolation::{self, Isolation};
-use crate::service::{Service, wire_offset};
+use crate::service::wire_offset;
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +60,7 @@ pub(in crate::service) fn fence_recovered(
     }
 }
 
-impl Service {
+impl PartitionService {
     /// The log start offset, if this node leads the partition and `principal` may publish to it.
     pub(crate) fn log_start_for_producer(
         &self,
@@ -67,8 +68,11 @@ impl Service {
         topic: &str,
         partition: u32,
     ) -> Option<i64> {
-        if !self.is_allowed(principal, Right::Publish.required_operation(), Resource::Topic(topic))
-        {
+        if !self.authorizer.is_allowed(
+            principal,
+            Right::Publish.required_operation(),
+            Resource::Topic(topic),
+        ) {
             return None;
         }
         let (_, handle) = self.node.route(topic, "", partition).ok()?;
@@ -100,7 +104,7 @@ impl Service {
         isolation: Isolation,
         known_epoch: i32,
     ) -> Result<Option<FoundOffset>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Topic(topic))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Topic(topic))?;
         let (_, handle) = self.node.route(topic, "", partition)?;
         check_epoch(&handle, known_epoch)?;
         let leader_epoch = handle.leader_epoch();

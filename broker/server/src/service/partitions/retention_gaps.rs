@@ -8,15 +8,16 @@ use std::time::Duration;
 use futures::future::join_all;
 use highwater_proto::internal::GetPartitionsRequest;
 
+use super::PartitionService;
 use crate::cluster::{GroupId, NodeId};
 use crate::groups::{AssignedPartition, OwnedPartition};
-use crate::service::{Service, wire_offset};
+use crate::service::wire_offset;
 
 /// Timeout for leaders to report their log start offsets. Without a response, the member discovers
 /// the gap when it reads, and has to retry.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl Service {
+impl PartitionService {
     /// Raises each committed offset in an assignment that is below its log start offset. Returns
     /// the affected partitions with their new offsets.
     pub(in crate::service) async fn skip_deleted_offsets(

@@ -1,4 +1,4 @@
-//! Finds topics by name or ID on behalf of a principal.
+//! Finds topics by name or ID, and creates them on first use.
 //!
 //! Permission is checked before existence, so the result for a hidden topic does not depend on
 //! whether it exists.
@@ -9,11 +9,12 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use uuid::Uuid;
 
+use super::PartitionService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{SharedView, check_topic_name};
+use crate::cluster::{Node, SharedView, check_topic_name};
 use crate::error::BrokerError;
-use crate::service::{Service, TopicView};
+use crate::service::{TopicView, reject_internal_topic};
 
 /// Operations that Kafka allows by topic ID even where DESCRIBE is denied.
 const OPERATIONS_BY_ID: [Operation; 2] = [Operation::READ, Operation::WRITE];
@@ -48,14 +49,14 @@ pub(crate) enum TopicIdError {
     Hidden,
 }
 
-impl Service {
+impl PartitionService {
     /// Returns a topic that `principal` may see. A denial is an error, and is audited.
     pub(crate) fn topic_for(
         &self,
         principal: &Principal,
         name: &str,
     ) -> Result<Arc<TopicView>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Topic(name))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Topic(name))?;
         self.known_topic(name)
     }
 
@@ -66,7 +67,7 @@ impl Service {
         name: &str,
     ) -> Option<Arc<TopicView>> {
         let topic = self.node.shared_view().topics.get(name).cloned();
-        topic.filter(|_| self.may_see(principal, Resource::Topic(name)))
+        topic.filter(|_| self.authorizer.may_see(principal, Resource::Topic(name)))
     }
 
     /// Returns the name of a topic that `principal` may see, read or write.
@@ -78,10 +79,12 @@ impl Service {
         let name = self.topic_names.find(&self.node.shared_view(), id);
         let name = name.ok_or(TopicIdError::Unknown)?;
         let topic = Resource::Topic(&name);
-        let allows = |operation| self.is_allowed(principal, operation, topic);
-        if !self.may_see(principal, topic) && !OPERATIONS_BY_ID.into_iter().any(allows) {
+        let allows = |operation| self.authorizer.is_allowed(principal, operation, topic);
+        if !self.authorizer.may_see(principal, topic) && !OPERATIONS_BY_ID.into_iter().any(allows) {
             // The denial is audited under the name; its message must not reach the client.
-            self.authorize(principal, Right::See, topic).map_err(|_| TopicIdError::Hidden)?;
+            self.authorizer
+                .authorize(principal, Right::See, topic)
+                .map_err(|_| TopicIdError::Hidden)?;
         }
         Ok(name)
     }
@@ -95,5 +98,40 @@ impl Service {
             BrokerError::UnknownTopic { .. } => check_topic_name(name).err().unwrap_or(error),
             error => error,
         })
+    }
+
+    /// Returns a topic, creating a missing one if `may_create` and `topics.auto_create` are set.
+    /// `id` is the topic ID that the caller expects, or empty for any.
+    pub(in crate::service) async fn topic(
+        &self,
+        name: &str,
+        id: &str,
+        may_create: bool,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        let found = self.node.topic(name, id);
+        let is_missing = matches!(found, Err(BrokerError::UnknownTopic { .. }));
+        if !(is_missing && may_create && self.config.topics.auto_create) {
+            return found;
+        }
+        self.create_with_defaults(&self.node, name).await
+    }
+
+    /// Creates a topic on first use, or returns the one that a concurrent request has created. A
+    /// topic whose explicit creation was rejected stays unknown.
+    pub(in crate::service) async fn create_with_defaults(
+        &self,
+        node: &Node,
+        name: &str,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        reject_internal_topic(name)?;
+        check_topic_name(name)?;
+        let partitions = self.config.topics.default_partitions;
+        match node.auto_create_topic(name, partitions).await {
+            Err(BrokerError::TopicExists { .. }) => {
+                let topic = node.shared_view().topics.get(name).cloned();
+                topic.ok_or_else(|| node.unknown_topic(name))
+            }
+            created => created,
+        }
     }
 }

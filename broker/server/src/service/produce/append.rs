@@ -16,6 +16,7 @@ use highwater_proto::batch::{
 };
 use highwater_proto::v1;
 
+use super::ProduceService;
 use super::conditions::ValidConditions;
 use super::size_limits::{batch_limits, check_batch_bytes, kafka_batch_limits};
 use crate::access::rights::Operation;
@@ -28,11 +29,9 @@ use crate::replica::{
 };
 use crate::service::authorizer::audit_queue::AuditEvent;
 use crate::service::fault_hook::FaultPoint;
-use crate::service::{
-    PublishCache, Service, TransactionPermit, acks, reject_internal_topic, wire_offset,
-};
+use crate::service::{PublishCache, acks, reject_internal_topic, wire_offset};
 use crate::traces;
-use crate::transactions::QueuedAppend;
+use crate::transactions::{QueuedAppend, TransactionalWrite};
 
 /// The produce timeout if the client sets none.
 pub(crate) const TIMEOUT_MS_DEFAULT: u32 = 30_000;
@@ -115,7 +114,11 @@ impl PendingAppend {
     }
 }
 
-impl Service {
+/// The permission to publish batches in a transaction. Their topics are authorized separately.
+#[derive(Clone, Debug)]
+pub(crate) struct TransactionPermit(pub(in crate::service) TransactionalWrite);
+
+impl ProduceService {
     /// Authorizes and validates a batch, and queues it at the replica that leads its partition on
     /// this node. The order of calls is the order in the log. Waits while too many bytes are in
     /// flight. `allowed` caches decisions, and must only ever be used with this principal.
@@ -128,14 +131,14 @@ impl Service {
         origin: BatchOrigin,
         mode: AppendMode,
     ) -> Result<PendingAppend, BrokerError> {
-        self.authorize_batch(allowed, principal, &produce.topic)?;
+        self.authorizer.authorize_batch(allowed, principal, &produce.topic)?;
         let may_create = match origin {
             BatchOrigin::Kafka { .. } => {
                 self.config.topics.auto_create && self.may_create(principal, &produce.topic)
             }
             // By setting `topics.auto_create` the operator lets native publishers create topics.
             BatchOrigin::Native | BatchOrigin::Internal => {
-                self.authorize_auto_creation(principal, &produce.topic)?;
+                self.authorizer.authorize_auto_creation(principal, &produce.topic)?;
                 true
             }
         };
@@ -149,8 +152,8 @@ impl Service {
             return false;
         }
         let (create, topic) = (Operation::CREATE, Resource::Topic(topic));
-        self.has_permission(principal, create, Resource::Cluster)
-            || self.authorize_operation(principal, create, topic, Right::Admin).is_ok()
+        self.authorizer.has_permission(principal, create, Resource::Cluster)
+            || self.authorizer.authorize_operation(principal, create, topic, Right::Admin).is_ok()
     }
 
     /// Allocates the ID of an idempotent producer on a native stream. The stream has not named a
@@ -159,7 +162,7 @@ impl Service {
         &self,
         principal: &Principal,
     ) -> Result<i64, BrokerError> {
-        self.check_authenticated(principal)?;
+        self.authorizer.check_authenticated(principal)?;
         self.node.allocate_producer_id().await
     }
 
@@ -169,14 +172,18 @@ impl Service {
         &self,
         principal: &Principal,
     ) -> Result<i64, BrokerError> {
-        if !self.may_publish_to_some_topic(principal)
-            && !self.is_allowed(principal, Operation::IDEMPOTENT_WRITE, Resource::Cluster)
+        if !self.authorizer.may_publish_to_some_topic(principal)
+            && !self.authorizer.is_allowed(
+                principal,
+                Operation::IDEMPOTENT_WRITE,
+                Resource::Cluster,
+            )
         {
             self.metrics.denied(Right::Publish.name());
             let why = format!("{principal} does not have permission to publish to any topic");
             let error = BrokerError::NotAllowed { why };
             let operation = Operation::IDEMPOTENT_WRITE;
-            self.record_event(AuditEvent::new(
+            self.authorizer.record_event(AuditEvent::new(
                 principal,
                 operation,
                 Resource::Cluster,
@@ -208,8 +215,8 @@ impl Service {
         if origin != BatchOrigin::Internal {
             reject_internal_topic(&produce.topic)?;
         }
-        self.check_fault(FaultPoint::Publish, &produce.topic)?;
-        self.topic(&produce.topic, &produce.topic_id, may_create).await?;
+        self.faults.check(FaultPoint::Publish, &produce.topic)?;
+        self.partitions.topic(&produce.topic, &produce.topic_id, may_create).await?;
         let (topic, handle) =
             self.node.route(&produce.topic, &produce.topic_id, produce.partition)?;
         let config = TopicConfig::read(&topic.config);
@@ -228,14 +235,18 @@ impl Service {
         let mut mismatch = None;
         if requires_schemas(&topic.config) {
             // Boxed, so that it does not enlarge the future of every batch.
-            let search =
-                Box::pin(self.find_mismatch_in_batch(&topic.name, &handle, &batch, &header));
+            let search = Box::pin(self.schema_service.find_mismatch_in_batch(
+                &topic.name,
+                &handle,
+                &batch,
+                &header,
+            ));
             mismatch = forbid_sync_after_wait(search, &mut may_sync).await?;
             // The batch may have been stored before the setting or the subject changed. Rejecting its
             // retry would let the producer reuse its sequence numbers, so the replica decides.
             let has_key = required.as_ref().is_some_and(|it| it.idempotency_key.is_some());
             if let Some(mismatch) = mismatch.filter(|_| !header.is_idempotent() && !has_key) {
-                return Err(self.reject_mismatch(&topic.name, mismatch));
+                return Err(self.schema_service.reject_mismatch(&topic.name, mismatch));
             }
         }
         let bytes = batch.len();
@@ -311,7 +322,7 @@ impl Service {
         let outcome = tokio::time::timeout(remaining, enqueued.ticket).await;
         let explain = |error| match (error, enqueued.mismatch) {
             (BrokerError::InvalidBatch(_), Some(mismatch)) => {
-                self.reject_mismatch(&topic, mismatch)
+                self.schema_service.reject_mismatch(&topic, mismatch)
             }
             (error, _) => error,
         };

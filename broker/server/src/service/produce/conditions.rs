@@ -9,6 +9,7 @@ use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
 use prost::Message;
 
+use super::ProduceService;
 use super::append::AppendMode;
 use crate::access::{Principal, Resource, Right};
 use crate::error::{BrokerError, ConditionError, check_feature_level};
@@ -17,11 +18,10 @@ use crate::replica::{
     CONDITIONS_LEVEL, Expectations, FINGERPRINTS_LEVEL, stamp_fingerprint, stamp_idempotency_key,
     stamped_fingerprint,
 };
-use crate::service::cluster::visible::count;
-use crate::service::error::{CallError, from_leader};
+use crate::service::error::{CallError, from_leader, invalid};
 use crate::service::fault_hook::FaultPoint;
 use crate::service::{
-    BatchOrigin, Service, produce_timeout, reject_internal_topic, wire_offset, with_deferred_inputs,
+    BatchOrigin, count, produce_timeout, reject_internal_topic, wire_offset, with_deferred_inputs,
 };
 
 /// An expected offset that no partition reaches. Duplicates are detected first, so a batch with it
@@ -42,7 +42,7 @@ pub(super) struct ValidConditions {
     pub(super) idempotency_key: Option<String>,
 }
 
-impl Service {
+impl ProduceService {
     /// Validates a batch's conditions, and checks that the cluster supports them.
     pub(super) fn validate_conditions(
         &self,
@@ -139,7 +139,7 @@ impl Service {
             return Err(invalid("records", "there is nothing to publish".to_owned()));
         }
         reject_internal_topic(name)?;
-        let partitions = count(self.topic(name, topic_id, true).await?.partitions.len());
+        let partitions = count(self.partitions.topic(name, topic_id, true).await?.partitions.len());
         let idempotency_key = conditions.idempotency_key.as_deref();
         if conditions.expected_offset.is_some() || conditions.fence.is_some() {
             let selectors = records.iter().map(|(requested, it)| (*requested, it.key.as_deref()));
@@ -217,9 +217,14 @@ impl Service {
         request: &v1::ClaimFenceRequest,
     ) -> Result<v1::ClaimFenceResponse, CallError> {
         let topic = Resource::Topic(&request.topic);
-        self.authorize(principal, Right::Publish, topic)?;
-        if self.throttle_publish(principal, request.encoded_len() as u64).await?.is_throttled() {
-            self.reauthorize(principal, Right::Publish, topic)?;
+        self.authorizer.authorize(principal, Right::Publish, topic)?;
+        if self
+            .quotas
+            .throttle_publish(principal, request.encoded_len() as u64)
+            .await?
+            .is_throttled()
+        {
+            self.authorizer.reauthorize(principal, Right::Publish, topic)?;
         }
         self.node.retry_at_leader(|| self.claim_fence_at_leader(request)).await
     }
@@ -244,7 +249,7 @@ impl Service {
         check_name(name).map_err(|why| invalid("name", why))?;
         reject_internal_topic(topic)?;
         self.check_conditions_level()?;
-        self.check_fault(FaultPoint::Publish, topic)?;
+        self.faults.check(FaultPoint::Publish, topic)?;
         let (_, handle) = self.node.route(topic, topic_id, *partition)?;
         let claimed =
             tokio::time::timeout(produce_timeout(0), handle.claim_fence(name.clone())).await;
@@ -254,8 +259,4 @@ impl Service {
         let next_offset = wire_offset(claimed.next_offset);
         Ok(v1::ClaimFenceResponse { epoch: claimed.epoch, next_offset })
     }
-}
-
-fn invalid(field: &str, why: String) -> BrokerError {
-    BrokerError::InvalidArgument { field: field.to_owned(), why }
 }

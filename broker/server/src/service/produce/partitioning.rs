@@ -11,36 +11,15 @@ use highwater_proto::batch::{BATCH_BYTES_MAX, BatchBuilder, BatchError, Compress
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
 
+use super::ProduceService;
 use super::size_limits::batch_limits;
 use crate::cluster::topic_config::{TimestampPolicy, TopicConfig, requires_schemas};
 use crate::error::BrokerError;
-use crate::service::cluster::visible::count;
-use crate::service::error::CallError;
-use crate::service::{RequestConditions, Service, reject_internal_topic};
+use crate::service::error::PublishError;
+use crate::service::{RequestConditions, count, reject_internal_topic, run_blocking};
 
 /// The timestamp that stands for none, as in Kafka.
 const NO_TIMESTAMP: i64 = -1;
-
-/// Why a request with records failed.
-#[derive(Debug)]
-pub(crate) struct PublishError {
-    /// The position in the request of the record that was rejected, if one is the cause. Nothing
-    /// was written in that case.
-    pub(crate) index: Option<usize>,
-    pub(crate) error: CallError,
-}
-
-impl From<CallError> for PublishError {
-    fn from(error: CallError) -> Self {
-        Self { index: None, error }
-    }
-}
-
-impl From<BrokerError> for PublishError {
-    fn from(error: BrokerError) -> Self {
-        CallError::from(error).into()
-    }
-}
 
 /// A request's records, grouped by partition.
 pub(super) struct PartitionedBatches {
@@ -50,7 +29,7 @@ pub(super) struct PartitionedBatches {
     pub(super) record_partitions: Vec<u32>,
 }
 
-impl Service {
+impl ProduceService {
     /// Encodes one batch for each partition that gets records. A record without a requested
     /// partition is placed by its key; all those without a key go to one partition.
     pub(super) async fn partition_records(
@@ -61,13 +40,14 @@ impl Service {
         required: Option<&RequestConditions>,
     ) -> Result<PartitionedBatches, PublishError> {
         reject_internal_topic(name)?;
-        let topic = self.topic(name, "", true).await?;
+        let topic = self.partitions.topic(name, "", true).await?;
         let mut mismatch = None;
         if requires_schemas(&topic.config) {
             let records: Vec<_> = records.iter().map(|(_, record)| record).collect();
-            mismatch = Box::pin(self.find_mismatch_in_records(name, &records)).await?;
+            mismatch =
+                Box::pin(self.schema_service.find_mismatch_in_records(name, &records)).await?;
         }
-        let any = self.next_partition(topic.partitions.len());
+        let any = self.round_robin.pick(topic.partitions.len());
         let partitions = count(topic.partitions.len());
         let config = TopicConfig::read(&topic.config);
         let now_ms = self.clock.wall_ms();
@@ -101,13 +81,16 @@ impl Service {
         let may_be_retry = builders.len() == 1
             && required.is_some_and(|it| it.conditions.idempotency_key.is_some());
         if let Some(mismatch) = mismatch.filter(|_| !may_be_retry) {
-            return Err(self.reject_record(name, mismatch));
+            return Err(self.schema_service.reject_record(name, mismatch));
         }
         let mut batches = Vec::with_capacity(builders.len());
         for (partition, mut builder) in builders {
             // Compressing a large record would stall the other connections of this thread.
             let batch = match builder.estimated_bytes() > BATCH_BYTES_MAX {
-                true => self.run_blocking("encoding a batch", move || Ok(builder.build()?)).await?,
+                true => {
+                    run_blocking(&self.tasks, "encoding a batch", move || Ok(builder.build()?))
+                        .await?
+                }
                 false => builder.build().map_err(BrokerError::from)?,
             };
             batches.push((partition, batch));

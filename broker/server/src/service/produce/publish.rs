@@ -12,7 +12,8 @@ use highwater_proto::batch::Compression;
 use highwater_proto::v1;
 use prost::Message;
 
-use super::partitioning::{PartitionedBatches, PublishError};
+use super::ProduceService;
+use super::partitioning::PartitionedBatches;
 use super::size_limits::batch_limits;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
@@ -20,16 +21,16 @@ use crate::error::BrokerError;
 use crate::fingerprint::Fingerprint;
 use crate::net::{ByteBudget, InFlight};
 use crate::replica::{CONDITIONS_LEVEL, stamp_fingerprint};
-use crate::service::audit::AUDIT_TOPIC;
-use crate::service::error::{CallError, from_leader};
+use crate::service::authorizer::audit::AUDIT_TOPIC;
+use crate::service::error::{CallError, PublishError, from_leader};
 use crate::service::quotas::throttle::PrepaidQuota;
-use crate::service::{AppendMode, BatchOrigin, RequestConditions, Service, with_deferred_inputs};
+use crate::service::{AppendMode, BatchOrigin, RequestConditions, with_deferred_inputs};
 use crate::traces;
 
 /// The permission to publish one request to a topic. It is obtained before the request's body is
 /// read, so that a denied or throttled request takes no memory.
 pub(crate) struct PublishPermit<'a> {
-    service: &'a Service,
+    service: &'a ProduceService,
     principal: &'a Principal,
     topic: &'a str,
     deposit: PrepaidQuota,
@@ -75,11 +76,11 @@ impl PublishPermit<'_> {
         let Self { service, principal, topic, deposit } = self;
         let request =
             v1::ScheduleServiceCreateRequest { topic: topic.to_owned(), schedules, request_id };
-        service.reconcile_quota(deposit, || request.encoded_len() as u64);
-        service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
-        service.authorize_auto_creation(principal, topic)?;
+        service.quotas.reconcile(deposit, || request.encoded_len() as u64);
+        service.authorizer.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
+        service.authorizer.authorize_auto_creation(principal, topic)?;
         let fingerprint = (request_id != 0).then(|| Fingerprint::of_schedules(&request.schedules));
-        service.store_schedules(principal, request, fingerprint, None).await
+        service.schedule_service.store(principal, request, fingerprint, None).await
     }
 
     /// Like [`Self::publish`], but each record may ask for its own partition.
@@ -101,9 +102,9 @@ impl PublishPermit<'_> {
     ) -> Result<Published, PublishError> {
         let Self { service, principal, topic, deposit } = self;
         let bytes = || records.iter().map(|(_, record)| record.encoded_len() as u64).sum();
-        service.reconcile_quota(deposit, bytes);
-        service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
-        service.authorize_auto_creation(principal, topic)?;
+        service.quotas.reconcile(deposit, bytes);
+        service.authorizer.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
+        service.authorizer.authorize_auto_creation(principal, topic)?;
         let required =
             conditions.map(|conditions| RequestConditions { conditions, topic_id: String::new() });
         if let Some(required) = &required {
@@ -135,9 +136,9 @@ impl PublishPermit<'_> {
     }
 }
 
-impl Service {
+impl ProduceService {
     /// Publishes to any partition, wherever its leader is.
-    pub(crate) async fn produce(
+    pub(crate) async fn publish(
         &self,
         principal: &Principal,
         in_flight: &InFlight,
@@ -145,11 +146,16 @@ impl Service {
         required: Option<&RequestConditions>,
     ) -> Result<v1::ProduceResponse, CallError> {
         let topic = Resource::Topic(&request.topic);
-        self.authorize(principal, Right::Publish, topic)?;
-        if self.throttle_publish(principal, request.encoded_len() as u64).await?.is_throttled() {
-            self.reauthorize(principal, Right::Publish, topic)?;
+        self.authorizer.authorize(principal, Right::Publish, topic)?;
+        if self
+            .quotas
+            .throttle_publish(principal, request.encoded_len() as u64)
+            .await?
+            .is_throttled()
+        {
+            self.authorizer.reauthorize(principal, Right::Publish, topic)?;
         }
-        self.authorize_auto_creation(principal, &request.topic)?;
+        self.authorizer.authorize_auto_creation(principal, &request.topic)?;
         let batches = self.take_batches(&mut request, required).await?;
         self.produce_each(in_flight, &request, batches, required).await
     }
@@ -162,8 +168,8 @@ impl Service {
         topic: &'a str,
         bytes: Option<u64>,
     ) -> Result<PublishPermit<'a>, BrokerError> {
-        self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
-        let deposit = self.prepay_body(principal, bytes).await?;
+        self.authorizer.authorize(principal, Right::Publish, Resource::Topic(topic))?;
+        let deposit = self.quotas.prepay_body(principal, bytes).await?;
         Ok(PublishPermit { service: self, principal, topic, deposit })
     }
 
@@ -316,7 +322,7 @@ impl Service {
     }
 }
 
-impl Service {
+impl ProduceService {
     /// Returns in-flight limits for forwarded batches, equal to those of one client connection.
     pub(crate) fn forwarded_in_flight(&self, node: Arc<ByteBudget>) -> InFlight {
         InFlight::new(self.config.limits.in_flight_bytes, node, Arc::clone(&self.metrics))

@@ -6,12 +6,13 @@ use bytes::Bytes;
 use highwater_proto::batch::{self, BatchError, BatchHeader, BatchLimits};
 use highwater_proto::v1;
 
+use super::ProduceService;
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::replica::{AppendTicket, PartitionHandle};
-use crate::service::error::{CallError, from_leader};
-use crate::service::{Service, reject_internal_topic, with_deferred_inputs};
+use crate::service::error::{CallError, from_leader, invalid};
+use crate::service::{reject_internal_topic, with_deferred_inputs};
 
 /// A restore of one partition in progress.
 struct PartitionRestore<'a> {
@@ -21,7 +22,7 @@ struct PartitionRestore<'a> {
     pending: Vec<AppendTicket>,
 }
 
-impl Service {
+impl ProduceService {
     /// Restores a part of a partition, wherever its leader is.
     pub(crate) async fn restore(
         &self,
@@ -29,7 +30,7 @@ impl Service {
         in_flight: &InFlight,
         request: &v1::TopicServiceRestoreRequest,
     ) -> Result<v1::TopicServiceRestoreResponse, CallError> {
-        self.authorize_restore(principal, &request.name).await?;
+        self.authorizer.authorize_restore(principal, &request.name).await?;
         self.node.retry_at_leader(|| self.restore_at_leader(in_flight, request)).await
     }
 
@@ -52,7 +53,7 @@ impl Service {
         request: &v1::TopicServiceRestoreRequest,
     ) -> Result<v1::TopicServiceRestoreResponse, BrokerError> {
         reject_internal_topic(&request.name)?;
-        self.topic(&request.name, "", false).await?;
+        self.partitions.topic(&request.name, "", false).await?;
         let (_, handle) = self.node.route(&request.name, "", request.partition)?;
         let end = offset("from", request.from)?;
         let to = offset("to", request.to)?;
@@ -150,8 +151,4 @@ fn partially_restored() -> BrokerError {
 
 fn offset(field: &str, value: i64) -> Result<u64, BrokerError> {
     u64::try_from(value).map_err(|_| invalid(field, format!("{value} is not a valid offset")))
-}
-
-fn invalid(field: &str, why: String) -> BrokerError {
-    BrokerError::InvalidArgument { field: field.to_owned(), why }
 }

@@ -4,9 +4,9 @@ use highwater_proto::batch::{
     BATCH_BYTES_MAX, BatchLimits, LARGE_BATCHES_LEVEL, LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX,
 };
 
+use super::ProduceService;
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
-use crate::service::Service;
 
 /// Kafka's default for `max.message.bytes`: 1 MiB plus a batch's offset and length fields.
 const KAFKA_DEFAULT_BYTES_MAX: usize = RECORD_BYTES_MAX + 12;
@@ -14,7 +14,7 @@ const KAFKA_DEFAULT_BYTES_MAX: usize = RECORD_BYTES_MAX + 12;
 /// The largest record that nodes below [`LARGE_BATCHES_LEVEL`] can serve.
 const LEGACY_RECORD_BYTES_MAX: usize = 3 << 20;
 
-impl Service {
+impl ProduceService {
     /// Returns the limits of what every node can store and serve, whatever a topic's settings.
     pub(super) fn stored_limits(&self) -> BatchLimits {
         match self.node.feature_level() >= LARGE_BATCHES_LEVEL {

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use highwater_proto::internal::DeadLetterUsers;
 use highwater_proto::v1::AuthState;
 
+use super::QueueService;
 use crate::access::dead_letters::DEAD_LETTER_USERS_LEVEL;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
-use crate::service::Service;
 
 /// The settings with which a user can make a healthy worker's messages fail.
 const FAILURE_SETTINGS: [&str; 3] = ["lock", "lock_max", "max_deliveries"];
@@ -26,7 +26,7 @@ pub(in crate::service) enum DeadLetterRole {
     Editor,
 }
 
-impl Service {
+impl QueueService {
     /// Whether this change of queue settings makes `principal` a [`DeadLetterRole::Editor`].
     pub(in crate::service) fn edits_dead_letters(
         &self,
@@ -36,7 +36,8 @@ impl Service {
         changed: &BTreeMap<String, String>,
     ) -> bool {
         let differs = |key| changed.get(key).is_some_and(|new| before.get(key) != Some(new));
-        let may_read = |it| self.has_permission(principal, Operation::READ, Resource::Topic(it));
+        let may_read =
+            |it| self.authorizer.has_permission(principal, Operation::READ, Resource::Topic(it));
         FAILURE_SETTINGS.into_iter().any(differs) && target.is_some_and(may_read)
     }
 
@@ -49,7 +50,7 @@ impl Service {
         let unowned = view.queues.values().filter(|queue| {
             queue.settings.dead_letter_target().is_some()
                 && !queue.dead_letter_flow().has_owner()
-                && self.may_see(principal, Resource::Queue(&queue.name))
+                && self.authorizer.may_see(principal, Resource::Queue(&queue.name))
         });
         let mut names: Vec<String> = unowned.map(|queue| format!("'{}'", queue.name)).collect();
         if names.len() > QUEUES_NAMED_MAX {

@@ -8,7 +8,7 @@ use highwater_proto::internal::call_queue_request::Request;
 use highwater_proto::internal::{AwaitStarted, QueueImage};
 use highwater_proto::v1::{self, position::At};
 
-use super::{DeadLetterRole, parse_offset, select_partitions};
+use super::{DeadLetterRole, QueueService, parse_offset, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::forwarding::prerequisite_failed;
@@ -16,7 +16,7 @@ use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{Node, QueueRetention, QueueSettings, QueueView, TopicView};
 use crate::error::{BrokerError, QueueErrorKind};
 use crate::service::topics::dead_letter_retention::missing_retention;
-use crate::service::{CallError, Service, reject_internal_topic, replication_factor};
+use crate::service::{CallError, reject_internal_topic, replication_factor};
 
 /// How much larger than its original a dead letter may be, because of its headers.
 const DEAD_LETTER_HEADER_BYTES: usize = 16 << 10;
@@ -28,15 +28,15 @@ enum Creation {
     New(Arc<QueueView>),
 }
 
-impl Service {
-    pub(crate) async fn create_queue(
+impl QueueService {
+    pub(crate) async fn create(
         &self,
         principal: &Principal,
         request: v1::QueueServiceCreateRequest,
     ) -> Result<v1::QueueServiceCreateResponse, CallError> {
         let resource = Resource::Queue(&request.name);
-        let node = self.authorize_admin(principal, Operation::CREATE, resource).await?;
-        self.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
+        let node = self.authorizer.authorize_admin(principal, Operation::CREATE, resource).await?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
         let mut creation = self.validate_new_queue(&request).await?;
         if let Creation::New(queue) = &mut creation {
             let users = self.dead_letter_users(principal, DeadLetterRole::Owner);
@@ -49,20 +49,20 @@ impl Service {
             let settings = queue.overrides.iter().map(|(key, value)| format!(", {key} {value}"));
             let change = format!("created on topic {}{}", queue.topic, String::from_iter(settings));
             self.audit_queue(principal, Operation::CREATE, &queue.name, change);
-            self.retain_letters_of_queue(Some(principal), &queue).await;
+            self.topics.retain_letters_of_queue(Some(principal), &queue).await;
         }
         self.started_queue(&queue, is_new).await
     }
 
     /// Creates a queue without checking permissions, and without its dead-letter topic.
-    pub(in crate::service) async fn create_queue_unchecked(
+    pub(in crate::service) async fn create_unchecked(
         &self,
         node: &Node,
         request: v1::QueueServiceCreateRequest,
     ) -> Result<v1::QueueServiceCreateResponse, CallError> {
         let creation = self.validate_new_queue(&request).await?;
         let (queue, is_new) = self.store_queue(node, creation, &request).await?;
-        self.retain_letters_of_queue(None, &queue).await;
+        self.topics.retain_letters_of_queue(None, &queue).await;
         self.started_queue(&queue, is_new).await
     }
 
@@ -148,14 +148,16 @@ impl Service {
         Ok(v1::QueueServiceCreateResponse { queue: Some(self.queue_message(queue)), is_new })
     }
 
-    pub(crate) async fn update_queue(
+    pub(crate) async fn update(
         &self,
         principal: &Principal,
         request: v1::QueueServiceUpdateRequest,
     ) -> Result<v1::QueueServiceUpdateResponse, CallError> {
         let v1::QueueServiceUpdateRequest { name, set, unset, validate_only } = request;
-        let node =
-            self.authorize_admin(principal, Operation::ALTER, Resource::Queue(&name)).await?;
+        let node = self
+            .authorizer
+            .authorize_admin(principal, Operation::ALTER, Resource::Queue(&name))
+            .await?;
         let before = self.latest_queue(&name, 0).await?;
         let after = before.updated(&set, &unset)?;
         if after.settings.retention != before.settings.retention {
@@ -171,7 +173,7 @@ impl Service {
             self.prepare_dead_letter_topic(principal, &after, validate_only).await?;
             Some(DeadLetterRole::Owner)
         } else if self.edits_dead_letters(principal, target, &old.to_map(), &new.to_map()) {
-            self.authorize(principal, Right::Consume, Resource::Topic(&after.topic))?;
+            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&after.topic))?;
             Some(DeadLetterRole::Editor)
         } else {
             None
@@ -187,18 +189,18 @@ impl Service {
         }
         let stored = self.queue(&name, before.id)?;
         if role == Some(DeadLetterRole::Owner) || new.retention != old.retention {
-            self.retain_letters_of_queue(Some(principal), &stored).await;
+            self.topics.retain_letters_of_queue(Some(principal), &stored).await;
         }
         Ok(v1::QueueServiceUpdateResponse { queue: Some(self.queue_message(&stored)) })
     }
 
-    pub(crate) async fn delete_queue(
+    pub(crate) async fn delete(
         &self,
         principal: &Principal,
         request: v1::QueueServiceDeleteRequest,
     ) -> Result<v1::QueueServiceDeleteResponse, CallError> {
         let resource = Resource::Queue(&request.name);
-        let node = self.authorize_admin(principal, Operation::DELETE, resource).await?;
+        let node = self.authorizer.authorize_admin(principal, Operation::DELETE, resource).await?;
         let queue = self.latest_queue(&request.name, request.queue_id).await?;
         node.delete_queue(&queue).await?;
         self.audit_queue(principal, Operation::DELETE, &queue.name, "deleted".to_owned());
@@ -223,7 +225,12 @@ impl Service {
             QueueRetention::Hold => Operation::ALTER_CONFIGS,
             QueueRetention::Acknowledged => Operation::DELETE,
         };
-        self.authorize_operation(principal, operation, Resource::Topic(&queue.topic), Right::Admin)
+        self.authorizer.authorize_operation(
+            principal,
+            operation,
+            Resource::Topic(&queue.topic),
+            Right::Admin,
+        )
     }
 
     /// Checks that `principal` could write the queue's dead letters itself, and creates their topic
@@ -235,16 +242,19 @@ impl Service {
         validate_only: bool,
     ) -> Result<(), BrokerError> {
         let Some(name) = queue.settings.dead_letter_target() else { return Ok(()) };
-        self.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))?;
-        self.authorize(principal, Right::Publish, Resource::Topic(name))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))?;
+        self.authorizer.authorize(principal, Right::Publish, Resource::Topic(name))?;
         if self.node.shared_view().topics.contains_key(name) {
             return Ok(());
         }
         let node = if self.config.topics.auto_create {
-            self.authorize_auto_creation(principal, name)?;
+            self.authorizer.authorize_auto_creation(principal, name)?;
             self.node.clone()
         } else {
-            self.authorize_on_topic_or_cluster(principal, &[Operation::CREATE], name).await?.node
+            self.authorizer
+                .authorize_on_topic_or_cluster(principal, &[Operation::CREATE], name)
+                .await?
+                .node
         };
         if validate_only {
             return Ok(());

@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures::TryFutureExt;
 use highwater_proto::v1;
 
-use super::check_max;
+use super::{QueueService, check_max};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::cluster::QueueView;
 use crate::error::BrokerError;
 use crate::queues::{Availability, Demand, Message, PendingLocks, Sequel, Worker};
-use crate::service::{FaultPoint, Service, memory_bytes};
+use crate::service::{FaultPoint, memory_bytes};
 
 const WAIT_MS_MAX: usize = 60_000;
 const BYTES_DEFAULT: u64 = 1 << 20;
@@ -61,7 +61,7 @@ pub(super) fn payload_bytes(messages: &[v1::QueueMessage]) -> usize {
     records(messages).map(|record| memory_bytes(record) - overhead(record)).sum()
 }
 
-impl Service {
+impl QueueService {
     /// Locks messages from the ready partitions. It begins with the first one at or after `first`,
     /// which callers vary so that no partition starves.
     pub(super) async fn acquire_here(
@@ -71,7 +71,7 @@ impl Service {
         mut demand: Demand,
         first: u32,
     ) -> Result<v1::WorkDelivery, BrokerError> {
-        self.check_fault(FaultPoint::Read, &queue.topic)?;
+        self.faults.check(FaultPoint::Read, &queue.topic)?;
         let partitions: Vec<u32> = {
             let ready = self.queues.watch_ready(queue.id);
             let ready = ready.borrow();
@@ -152,7 +152,7 @@ impl Service {
     ) {
         self.metrics.queue_delivered(messages, repeated);
         if let Ok((_, replica)) = self.node.route(&queue.topic, &queue.topic_id, partition) {
-            self.count_fetched(&queue.topic, &replica, messages, bytes);
+            self.consume.count_fetched(&queue.topic, &replica, messages, bytes);
         }
     }
 

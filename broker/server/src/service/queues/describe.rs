@@ -14,15 +14,15 @@ use highwater_proto::internal::{CallQueueRequest, DescribeQueues, DescribedQueue
 use highwater_proto::v1::{self, QueuePartitionState as State};
 
 use super::routing::CONCURRENT_CALLS_MAX;
-use super::{count_or, invalid, select_partitions};
+use super::{QueueService, count_or, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, QueueId, QueueView};
 use crate::error::BrokerError;
 use crate::metrics::QueueFigures;
 use crate::queues::QueuePartition;
-use crate::service::cluster::visible::count;
-use crate::service::{CallError, Service};
+use crate::service::error::invalid;
+use crate::service::{CallError, count};
 
 const PAGE_MAX: usize = 1_000;
 const STUCK_PAGE_DEFAULT: usize = 100;
@@ -94,13 +94,13 @@ fn merge_workers(workers: impl Iterator<Item = v1::QueueWorker>) -> Vec<v1::Queu
     merged.take(WORKERS_MAX).collect()
 }
 
-impl Service {
-    pub(crate) async fn get_queue(
+impl QueueService {
+    pub(crate) async fn get(
         &self,
         principal: &Principal,
         request: v1::QueueServiceGetRequest,
     ) -> Result<v1::QueueServiceGetResponse, CallError> {
-        self.authorize(principal, Right::See, Resource::Queue(&request.name))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Queue(&request.name))?;
         let queue = self.find_queue(&request.name, 0).await?;
         if request.definition_only {
             return Ok(self.merge_reports(&queue, None));
@@ -109,18 +109,18 @@ impl Service {
         Ok(self.describe_queues(&[queue], detail).await.pop().unwrap_or_default())
     }
 
-    pub(crate) async fn list_queues(
+    pub(crate) async fn list(
         &self,
         principal: &Principal,
         request: v1::QueueServiceListRequest,
     ) -> Result<v1::QueueServiceListResponse, CallError> {
-        self.check_authenticated(principal)?;
+        self.authorizer.check_authenticated(principal)?;
         let count_max = count_or(request.count_max, PAGE_MAX, PAGE_MAX)?;
         let view = self.queues_view()?;
         let selected = view.queues.values().filter(|queue| {
             queue.name > request.after
                 && (request.topic.is_empty() || queue.topic == request.topic)
-                && self.may_see(principal, Resource::Queue(&queue.name))
+                && self.authorizer.may_see(principal, Resource::Queue(&queue.name))
         });
         let mut page: Vec<Arc<QueueView>> = selected.take(count_max + 1).cloned().collect();
         let has_more = page.len() > count_max;
@@ -145,7 +145,7 @@ impl Service {
         for queue in view.queues.values() {
             if let Some(topic) = queue.settings.dead_letter_target().and_then(|it| topics.get(it))
                 && view.topic_of(queue).is_some()
-                && self.may_see(principal, Resource::Queue(&queue.name))
+                && self.authorizer.may_see(principal, Resource::Queue(&queue.name))
             {
                 found.entry(*topic).or_default().push(queue.name.clone());
             }
@@ -166,11 +166,11 @@ impl Service {
         view.queues.get(queue).is_some_and(|queue| {
             queue.settings.dead_letter_target() == Some(topic)
                 && view.topic_of(queue).is_some_and(|it| it.name == origin)
-                && self.may_see(principal, Resource::Topic(topic))
+                && self.authorizer.may_see(principal, Resource::Topic(topic))
         })
     }
 
-    pub(in crate::service) async fn describe_queue_unchecked(
+    pub(in crate::service) async fn describe_unchecked(
         &self,
         queue: &Arc<QueueView>,
     ) -> v1::QueueServiceGetResponse {
@@ -192,7 +192,7 @@ impl Service {
         }
         if detail == Detail::Workers {
             // A request waits on the node that received it, which need not be a leader.
-            nodes.extend(self.live_nodes());
+            nodes.extend(self.cluster.live_nodes());
         }
         let request = Some(Request::Describe(selection(queues, detail)));
         let call = &CallQueueRequest { request, ..CallQueueRequest::default() };
@@ -274,12 +274,12 @@ impl Service {
         described
     }
 
-    pub(crate) async fn list_stuck_messages(
+    pub(crate) async fn list_stuck(
         &self,
         principal: &Principal,
         request: v1::QueueServiceListStuckRequest,
     ) -> Result<v1::QueueServiceListStuckResponse, CallError> {
-        self.authorize(principal, Right::See, Resource::Queue(&request.queue))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Queue(&request.queue))?;
         let queue = &self.find_queue(&request.queue, 0).await?;
         let count_max = count_or(request.count_max, STUCK_PAGE_DEFAULT, PAGE_MAX)?;
         let states: BTreeSet<i32> = request.states.iter().copied().collect();
@@ -312,7 +312,7 @@ impl Service {
         }
         page.messages.truncate(count_max);
         // Keys are content, and errors often quote it.
-        if !self.is_allowed(principal, Operation::READ, Resource::Topic(&queue.topic)) {
+        if !self.authorizer.is_allowed(principal, Operation::READ, Resource::Topic(&queue.topic)) {
             for message in &mut page.messages {
                 (message.key, message.reason) = (None, String::new());
             }

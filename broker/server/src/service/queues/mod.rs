@@ -8,6 +8,7 @@ mod describe;
 mod holdings;
 mod operations;
 mod receive;
+pub(super) mod redrive;
 mod routing;
 mod settle;
 mod work;
@@ -21,16 +22,72 @@ pub(super) use self::dead_letter_users::DeadLetterRole;
 pub(crate) use self::describe::summarize;
 pub(crate) use self::settle::{SettleFailure, check_settle_delay};
 pub(crate) use self::work::{WorkEvent, WorkSession};
-pub(super) use self::workers::ConnectedWorkers;
-use super::Service;
+use self::workers::ConnectedWorkers;
+use super::authorizer::Authorizer;
 use super::authorizer::audit_queue::AuditEvent;
-use super::cluster::visible::count;
+use super::cluster::ClusterService;
+use super::consume::ConsumeService;
+use super::count;
+use super::error::invalid;
+use super::fault_hook::Faults;
+use super::quotas::QuotaService;
+use super::topics::TopicService;
+use super::wiring::Shared;
 use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right};
-use crate::cluster::{QUEUES_LEVEL, QueueId, QueueView, SharedView, TopicView};
+use crate::budget::ReadLimits;
+use crate::cluster::peer::PeerCalls;
+use crate::cluster::{Node, QUEUES_LEVEL, QueueId, QueueView, SharedView, TopicView};
+use crate::config::Config;
+use crate::env::Clock;
 use crate::error::{BrokerError, QueueErrorKind, check_feature_level};
+use crate::metrics::Metrics;
+use crate::queues::Queues;
 
-impl Service {
+/// Administers queues, and delivers and settles their messages.
+pub(crate) struct QueueService {
+    node: Node,
+    calls: Arc<dyn PeerCalls>,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    config: Arc<Config>,
+    queues: Queues,
+    read_limits: Arc<ReadLimits>,
+    faults: Faults,
+    authorizer: Arc<Authorizer>,
+    quotas: Arc<QuotaService>,
+    cluster: Arc<ClusterService>,
+    consume: Arc<ConsumeService>,
+    topics: Arc<TopicService>,
+    queue_workers: ConnectedWorkers,
+}
+
+impl QueueService {
+    pub(super) fn new(
+        shared: &Shared,
+        quotas: &Arc<QuotaService>,
+        cluster: &Arc<ClusterService>,
+        consume: &Arc<ConsumeService>,
+        topics: &Arc<TopicService>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            calls: Arc::clone(&shared.calls),
+            clock: Arc::clone(&shared.clock),
+            metrics: Arc::clone(&shared.metrics),
+            config: Arc::clone(&shared.config),
+            queues: shared.queues.clone(),
+            read_limits: Arc::clone(&shared.read_limits),
+            faults: shared.faults.clone(),
+            authorizer: Arc::clone(&shared.authorizer),
+            quotas: Arc::clone(quotas),
+            cluster: Arc::clone(cluster),
+            consume: Arc::clone(consume),
+            topics: Arc::clone(topics),
+            queue_workers: ConnectedWorkers::default(),
+        })
+    }
+
     /// Returns the view, if the cluster supports queues.
     pub(super) fn queues_view(&self) -> Result<Arc<SharedView>, BrokerError> {
         let view = self.node.shared_member_view()?;
@@ -66,9 +123,9 @@ impl Service {
         name: &str,
         id: QueueId,
     ) -> Result<Arc<QueueView>, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Queue(name))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Queue(name))?;
         let queue = self.find_queue(name, id).await?;
-        self.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))?;
         Ok(queue)
     }
 
@@ -105,10 +162,10 @@ impl Service {
         change: String,
     ) {
         tracing::info!(queue = name, user = principal.name(), change, "changed a queue");
-        if self.auth_state() != v1::AuthState::Open {
+        if self.authorizer.auth_state() != v1::AuthState::Open {
             let resource = Resource::Queue(name);
             let event = AuditEvent::new(principal, operation, resource, None);
-            self.record_event(event.with_change(resource.to_string(), change));
+            self.authorizer.record_event(event.with_change(resource.to_string(), change));
         }
     }
 }
@@ -120,10 +177,6 @@ fn worker_name<'a>(principal: &'a Principal, chosen: &'a str) -> &'a str {
         _ => principal.name(),
     };
     [chosen, principal.client_id()].into_iter().find(|name| !name.is_empty()).unwrap_or(identity)
-}
-
-pub(super) fn invalid(field: &str, why: impl Into<String>) -> BrokerError {
-    BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() }
 }
 
 /// Fails if `value` exceeds `max`.

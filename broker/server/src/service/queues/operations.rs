@@ -7,13 +7,14 @@ use highwater_proto::internal::call_queue_request::Request;
 use highwater_proto::queue::RECEIPTS_MAX;
 use highwater_proto::v1::{self, position::At};
 
-use super::{check_max, invalid, parse_offset, select_partitions};
+use super::{QueueService, check_max, parse_offset, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::QueueView;
 use crate::error::BrokerError;
 use crate::queues::Selection;
-use crate::service::{CallError, Service};
+use crate::service::CallError;
+use crate::service::error::invalid;
 
 pub(super) fn parse_selection(selection: &v1::QueueSelection) -> Result<Selection, BrokerError> {
     check_max("offsets", selection.offsets.len(), RECEIPTS_MAX)?;
@@ -27,15 +28,15 @@ pub(super) fn parse_selection(selection: &v1::QueueSelection) -> Result<Selectio
     }
 }
 
-impl Service {
-    pub(crate) async fn seek_queue(
+impl QueueService {
+    pub(crate) async fn seek(
         &self,
         principal: &Principal,
         request: v1::QueueServiceSeekRequest,
     ) -> Result<v1::QueueServiceSeekResponse, CallError> {
         let queue = self.queue_to_operate(principal, &request.queue).await?;
         let position = request.position.unwrap_or_default();
-        let floors = self.seek_queue_unchecked(&queue, request.partition, position).await?;
+        let floors = self.seek_unchecked(&queue, request.partition, position).await?;
         let change = match &floors[..] {
             [floor] => format!("moved partition {} to offset {}", floor.partition, floor.offset),
             floors => format!("moved {} partitions to {}", floors.len(), describe(position)),
@@ -45,7 +46,7 @@ impl Service {
     }
 
     /// Moves one partition or all, and returns their new ack floors.
-    pub(in crate::service) async fn seek_queue_unchecked(
+    pub(in crate::service) async fn seek_unchecked(
         &self,
         queue: &Arc<QueueView>,
         partition: Option<u32>,
@@ -62,7 +63,7 @@ impl Service {
             .collect())
     }
 
-    pub(crate) async fn retry_messages(
+    pub(crate) async fn retry(
         &self,
         principal: &Principal,
         request: v1::QueueServiceRetryRequest,
@@ -73,7 +74,7 @@ impl Service {
         Ok(v1::QueueServiceRetryResponse { count })
     }
 
-    pub(crate) async fn skip_messages(
+    pub(crate) async fn skip(
         &self,
         principal: &Principal,
         request: v1::QueueServiceSkipRequest,
@@ -114,7 +115,7 @@ impl Service {
         principal: &Principal,
         name: &str,
     ) -> Result<Arc<QueueView>, BrokerError> {
-        self.authorize_admin(principal, Operation::ALTER, Resource::Queue(name)).await?;
+        self.authorizer.authorize_admin(principal, Operation::ALTER, Resource::Queue(name)).await?;
         self.find_queue(name, 0).await
     }
 

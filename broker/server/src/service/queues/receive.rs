@@ -14,20 +14,20 @@ use super::delivery::{
     EMPTY_BACKOFF, bytes_max, deduct_wait, held_bytes, lock_ms, parse_wait, payload_bytes,
 };
 use super::routing::call_for;
-use super::{count_or, worker_name};
+use super::{QueueService, count_or, worker_name};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::cluster::{NodeId, QueueView};
 use crate::error::BrokerError;
 use crate::queues::{Availability, Demand, Worker};
-use crate::service::{CallError, Service};
+use crate::service::CallError;
 
 /// A waiting request looks up the leaders and its permissions again at this interval.
 const WAIT_STEP: Duration = Duration::from_secs(1);
 
-impl Service {
+impl QueueService {
     /// Locks and returns messages. Hold the reservation until they are sent.
-    pub(crate) async fn receive_messages(
+    pub(crate) async fn receive(
         &self,
         principal: &Principal,
         request: v1::QueueServiceReceiveRequest,
@@ -38,10 +38,10 @@ impl Service {
         let worker = Worker::request(worker_name(principal, &request.worker)).name;
         let _listed = self.queue_workers.add_request(queue.id, Arc::clone(&worker));
         let wanted_bytes = bytes_max(request.bytes_max);
-        let stopping = self.watch_stopping();
+        let stopping = self.cluster.watch_stopping();
         let mut seemed_ready = false;
         loop {
-            let prepaid = self.prepay_read(principal, wanted_bytes).await?;
+            let prepaid = self.quotas.prepay_read(principal, wanted_bytes).await?;
             self.reauthorize_worker(principal, &queue)?;
             let (memory, bytes_max) =
                 self.reserve_delivery(&queue.topic, prepaid.cap(wanted_bytes));
@@ -55,7 +55,7 @@ impl Service {
                 Err(error) if error.is_transient() && may_wait => {}
                 acquired => {
                     let v1::WorkDelivery { messages, lock_ms, .. } = acquired?;
-                    self.reconcile_quota(prepaid, || payload_bytes(&messages) as u64);
+                    self.quotas.reconcile(prepaid, || payload_bytes(&messages) as u64);
                     let memory = self.cover_delivery(&queue.topic, memory, &messages).await?;
                     let (queue_id, topic) = (queue.id, queue.topic.clone());
                     let response =
@@ -78,10 +78,10 @@ impl Service {
         principal: &Principal,
         queue: &QueueView,
     ) -> Result<(), BrokerError> {
-        self.check_access_is_current(principal)?;
-        self.check_credential(principal)?;
-        self.reauthorize(principal, Right::Consume, Resource::Queue(&queue.name))?;
-        self.reauthorize(principal, Right::Consume, Resource::Topic(&queue.topic))
+        self.authorizer.check_access_is_current(principal)?;
+        self.authorizer.check_credential(principal)?;
+        self.authorizer.reauthorize(principal, Right::Consume, Resource::Queue(&queue.name))?;
+        self.authorizer.reauthorize(principal, Right::Consume, Resource::Topic(&queue.topic))
     }
 
     /// Requests messages from one leader after another. Fails only if none of them responds.

@@ -10,19 +10,19 @@ use highwater_proto::internal::{CallQueueRequest, CallQueueResponse};
 use highwater_proto::v1;
 
 use super::operations::parse_selection;
-use super::{invalid, select_partitions};
+use super::{QueueService, select_partitions};
 use crate::cluster::{NodeId, PartitionView, QueueView, TopicView};
 use crate::error::BrokerError;
 use crate::queues::Worker;
-use crate::service::error::{from_leader, from_peer};
-use crate::service::{CallError, Service, wire_offset};
+use crate::service::error::{from_leader, from_peer, invalid};
+use crate::service::{CallError, wire_offset};
 
 /// The most partitions that one request calls at a time.
 pub(super) const CONCURRENT_CALLS_MAX: usize = 64;
 /// How long a node waits for the metadata that the sender of a request has.
 const METADATA_WAIT_MAX: Duration = Duration::from_secs(2);
 
-impl Service {
+impl QueueService {
     /// Returns a partition's leader, unless it is known to be down.
     pub(super) fn live_leader(&self, partition: &PartitionView) -> Option<NodeId> {
         match self.node.replica(partition.group).is_some_and(|replica| replica.is_leader()) {

@@ -13,12 +13,13 @@ use highwater_proto::v1::{self, SettleAction};
 
 use super::delivery::receipts;
 use super::routing::CONCURRENT_CALLS_MAX;
-use super::{check_max, invalid, parse_offset, worker_name};
+use super::{QueueService, check_max, parse_offset, worker_name};
 use crate::access::Principal;
 use crate::cluster::{QUEUE_DELAYS, QueueView};
 use crate::error::{BrokerError, QueueErrorKind};
 use crate::queues::{Action, Outcome, Settlement, Worker};
-use crate::service::{CallError, FaultPoint, Service};
+use crate::service::error::invalid;
+use crate::service::{CallError, FaultPoint};
 
 /// The length to which a reason is cut before it is copied for each partition.
 const REASON_BYTES_MAX: usize = 1_024;
@@ -127,9 +128,9 @@ fn action_name(action: SettleAction) -> &'static str {
     }
 }
 
-impl Service {
+impl QueueService {
     /// Settles messages of any partitions, and returns the receipts that failed.
-    pub(crate) async fn acknowledge_messages(
+    pub(crate) async fn acknowledge(
         &self,
         principal: &Principal,
         request: v1::QueueServiceAcknowledgeRequest,
@@ -162,7 +163,7 @@ impl Service {
         settlements: Vec<v1::Settlement>,
     ) -> BoxFuture<'static, Result<CallQueueResponse, BrokerError>> {
         let begin = || {
-            self.check_fault(FaultPoint::Commit, &queue.topic)?;
+            self.faults.check(FaultPoint::Commit, &queue.topic)?;
             let parsed = settlements.iter().map(parse_settlement).collect::<Result<_, _>>()?;
             Ok::<_, BrokerError>(self.queues.partition(queue, partition)?.settle(worker, parsed))
         };

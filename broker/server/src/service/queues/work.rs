@@ -17,13 +17,13 @@ use tokio::sync::watch;
 use super::delivery::{EMPTY_BACKOFF, bytes_max, parse_wait, payload_bytes};
 use super::holdings::Holdings;
 use super::settle::{SettleFailure, by_partition, failures, receipts};
-use super::{invalid, worker_name};
+use super::{QueueService, worker_name};
 use crate::access::Principal;
 use crate::budget::Reservation;
 use crate::cluster::{QueueView, SharedView};
 use crate::error::BrokerError;
 use crate::queues::{Availability, Demand, Disconnect, Worker};
-use crate::service::Service;
+use crate::service::error::invalid;
 use crate::service::quotas::buckets::Limit;
 use crate::service::quotas::throttle::PrepaidQuota;
 
@@ -75,7 +75,7 @@ struct Pull {
 
 /// A worker's session on this node. Dropping it reports the worker as gone.
 pub(crate) struct WorkSession {
-    service: Arc<Service>,
+    service: Arc<QueueService>,
     principal: Principal,
     queue: Arc<QueueView>,
     worker: Worker,
@@ -100,7 +100,7 @@ pub(crate) struct WorkSession {
     disconnect: Disconnect,
 }
 
-impl Service {
+impl QueueService {
     /// Starts the session of a worker's stream.
     pub(crate) async fn open_work_session(
         self: Arc<Self>,
@@ -249,12 +249,13 @@ impl WorkSession {
         match &mut self.pull {
             Some(Pull { prepaying: Some(_), .. }) => {}
             Some(pull) if has_messages => {
-                if self.service.quota_rate(&self.principal, Limit::ConsumeBytes).is_none() {
+                if self.service.quotas.rate(&self.principal, Limit::ConsumeBytes).is_none() {
                     return Some(Step::Acquire(Ok(PrepaidQuota::default())));
                 }
                 let (service, principal) = (Arc::clone(&self.service), self.principal.clone());
                 let bytes_max = pull.bytes_max;
-                let prepaying = async move { service.prepay_read(&principal, bytes_max).await };
+                let prepaying =
+                    async move { service.quotas.prepay_read(&principal, bytes_max).await };
                 pull.prepaying = Some(prepaying.boxed());
             }
             Some(pull) if now >= pull.expires_at => return Some(Step::ExpirePull),
@@ -302,7 +303,7 @@ impl WorkSession {
         let demand = Demand { count_max: pull.count_max, bytes_max, availability };
         let worker = self.worker.clone();
         let delivery = service.acquire_here(&queue, &worker, demand, self.next_partition).await?;
-        service.reconcile_quota(prepaid, || payload_bytes(&delivery.messages) as u64);
+        service.quotas.reconcile(prepaid, || payload_bytes(&delivery.messages) as u64);
         let now = service.clock.monotonic();
         self.holdings.delivered(now, &delivery);
         match delivery.messages.last().and_then(|message| message.receipt) {
@@ -359,7 +360,7 @@ impl WorkSession {
         self.refresh_at = service.clock.monotonic() + REFRESH_INTERVAL;
         self.queue = service.queue(&self.queue.name, self.queue.id)?;
         let assignment = v1::WorkAssignment {
-            broker: Some(service.broker_info()),
+            broker: Some(service.cluster.broker_info()),
             queue: Some(service.queue_message(&self.queue)),
             partitions: service.partitions_led(&*service.queue_topic(&self.queue)?),
         };

@@ -3,28 +3,32 @@
 use highwater_proto::internal::AlterQuota;
 use highwater_proto::internal::edit_access::Edit;
 
+use super::QuotaService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Quotas, Resource, Right};
 use crate::error::{BrokerError, check_feature_level};
-use crate::service::access::users::{invalid, qualified};
-use crate::service::{Service, format_quota};
+use crate::service::authorizer::audit::qualified;
+use crate::service::error::invalid;
+use crate::service::format_quota;
 
 /// The feature level from which the metadata can hold quotas by client ID.
 const CLIENT_QUOTAS_LEVEL: u32 = 6;
 
-impl Service {
+impl QuotaService {
     /// Sets some limits of a quota. A dry run only authorizes and validates the change.
-    pub(crate) async fn alter_quota(
+    pub(crate) async fn alter(
         &self,
         principal: &Principal,
         change: AlterQuota,
         is_dry_run: bool,
     ) -> Result<(), BrokerError> {
-        let node =
-            self.authorize_admin(principal, Operation::ALTER_CONFIGS, Resource::Cluster).await?;
+        let node = self
+            .authorizer
+            .authorize_admin(principal, Operation::ALTER_CONFIGS, Resource::Cluster)
+            .await?;
         let view = node.shared_member_view()?;
         if change.client_id.is_none() && change.user.is_empty() {
-            return invalid("user", "specify a user, or '*' for the default quota");
+            return Err(invalid("user", "specify a user, or '*' for the default quota"));
         }
         if change.client_id.is_some() {
             check_feature_level("a quota by client ID", CLIENT_QUOTAS_LEVEL, view.feature_level)?;
@@ -35,15 +39,25 @@ impl Service {
             return Ok(view.access.edited(&edit).map(drop)?);
         }
         node.edit_access(edit).await?;
-        let quota = self.access().quotas.get(&user, &client_id).cloned().unwrap_or_default();
-        self.audit_change(principal, audit_name(&user, &client_id), format_quota(&quota));
+        let quota =
+            self.authorizer.access().quotas.get(&user, &client_id).cloned().unwrap_or_default();
+        self.authorizer.audit_change(
+            principal,
+            audit_name(&user, &client_id),
+            format_quota(&quota),
+        );
         Ok(())
     }
 
     /// Every quota.
-    pub(crate) fn quotas(&self, principal: &Principal) -> Result<Quotas, BrokerError> {
+    pub(crate) fn list(&self, principal: &Principal) -> Result<Quotas, BrokerError> {
         let operation = Operation::DESCRIBE_CONFIGS;
-        self.authorize_operation(principal, operation, Resource::Cluster, Right::Admin)?;
+        self.authorizer.authorize_operation(
+            principal,
+            operation,
+            Resource::Cluster,
+            Right::Admin,
+        )?;
         Ok(self.node.shared_member_view()?.access.quotas.clone())
     }
 }

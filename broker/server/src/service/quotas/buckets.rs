@@ -27,7 +27,7 @@ pub(in crate::service) enum Limit {
 pub(super) type SharedBucket = Arc<Mutex<TokenBucket>>;
 
 #[derive(Debug, Default)]
-pub(in crate::service) struct QuotaBuckets {
+pub(super) struct QuotaBuckets {
     /// Indexed by [`Limit`].
     buckets: [Mutex<Buckets>; 3],
     tickets: AtomicU64,

@@ -5,12 +5,19 @@ pub(super) mod buckets;
 pub(super) mod throttle;
 mod token_bucket;
 
+use std::sync::Arc;
+
 use highwater_proto::v1;
 
-use super::Service;
+use self::buckets::QuotaBuckets;
+use super::authorizer::Authorizer;
+use super::wiring::Shared;
 use crate::access::{AuthMethod, Principal};
+use crate::cluster::Node;
+use crate::env::Clock;
 use crate::error::BrokerError;
-use crate::net::ConnectionSlot;
+use crate::metrics::Metrics;
+use crate::net::{ConnectionCounts, ConnectionSlot};
 
 /// Formats a quota in the syntax of `broker-cli quota set`.
 pub(crate) fn format_quota(quota: &v1::Quota) -> String {
@@ -29,7 +36,28 @@ pub(crate) fn format_quota(quota: &v1::Quota) -> String {
     }
 }
 
-impl Service {
+/// Enforces and administers the quotas of users and client IDs.
+pub(crate) struct QuotaService {
+    node: Node,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    authorizer: Arc<Authorizer>,
+    quota_buckets: QuotaBuckets,
+    connection_counts: Arc<ConnectionCounts>,
+}
+
+impl QuotaService {
+    pub(super) fn new(shared: &Shared) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            clock: Arc::clone(&shared.clock),
+            metrics: Arc::clone(&shared.metrics),
+            authorizer: Arc::clone(&shared.authorizer),
+            quota_buckets: QuotaBuckets::default(),
+            connection_counts: Arc::default(),
+        })
+    }
+
     /// Counts a connection against the caller's quota, and fails if that is exhausted. Anonymous
     /// callers are counted by address.
     pub(crate) fn take_connection_slot(

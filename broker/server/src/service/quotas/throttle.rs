@@ -13,11 +13,11 @@ use highwater_proto::v1::AuthState;
 use parking_lot::Mutex;
 use tokio::time::Sleep;
 
+use super::QuotaService;
 use super::buckets::{Limit, SharedBucket};
 use super::token_bucket::{Demand, Grant, Ticket};
 use crate::access::{AuthMethod, Principal, QuotaScope};
 use crate::error::BrokerError;
-use crate::service::Service;
 use crate::service::authorizer::reauthorize::access_changed;
 
 /// A batch cannot be divided, so a large one puts its user in debt. If repaying the debt takes
@@ -56,7 +56,7 @@ impl Throttle {
     }
 }
 
-/// An amount that has been charged in advance. Dropping it without [`Service::reconcile_quota`]
+/// An amount that has been charged in advance. Dropping it without [`QuotaService::reconcile`]
 /// refunds it. The default is unlimited.
 #[derive(Debug, Default)]
 pub(in crate::service) struct PrepaidQuota {
@@ -128,7 +128,7 @@ impl Drop for QueueEntry<'_> {
     }
 }
 
-impl Service {
+impl QuotaService {
     /// Waits until `principal` may send another request. A request that keeps a session alive has a
     /// `wait_max`, after which it proceeds free of charge.
     pub(crate) async fn throttle_request(
@@ -136,16 +136,16 @@ impl Service {
         principal: &Principal,
         wait_max: Option<Duration>,
     ) -> Result<Throttle, BrokerError> {
-        if self.quota_rate(principal, Limit::Requests).is_none() {
+        if self.rate(principal, Limit::Requests).is_none() {
             return Ok(Throttle::default());
         }
-        let charging = self.charge_quota(principal, Limit::Requests, 1);
+        let charging = self.charge(principal, Limit::Requests, 1);
         let Some(wait_max) = wait_max else { return charging.await };
         let free = Throttle { waited: wait_max, remaining: Duration::ZERO };
         tokio::time::timeout(wait_max, charging).await.unwrap_or(Ok(free))
     }
 
-    /// Waits until `principal` may publish `bytes`. Call it before [`Self::append`]. The calling
+    /// Waits until `principal` may publish `bytes`. Call it before the append. The calling
     /// task must not have enqueued batches that it still has to acknowledge, because they would
     /// hold shared memory during the wait.
     pub(crate) async fn throttle_publish(
@@ -153,10 +153,10 @@ impl Service {
         principal: &Principal,
         bytes: u64,
     ) -> Result<Throttle, BrokerError> {
-        match self.quota_rate(principal, Limit::PublishBytes) {
+        match self.rate(principal, Limit::PublishBytes) {
             None => Ok(Throttle::default()),
             // Boxed, so that publishers without a quota do not move the large future around.
-            Some(_) => Box::pin(self.charge_quota(principal, Limit::PublishBytes, bytes)).await,
+            Some(_) => Box::pin(self.charge(principal, Limit::PublishBytes, bytes)).await,
         }
     }
 
@@ -205,18 +205,18 @@ impl Service {
     }
 
     /// Waits in the quota's queue, then charges exactly `amount`.
-    pub(in crate::service) async fn charge_quota(
+    pub(in crate::service) async fn charge(
         &self,
         principal: &Principal,
         limit: Limit,
         amount: u64,
     ) -> Result<Throttle, BrokerError> {
         let prepaid = self.acquire(principal, limit, Demand::Exactly(amount), None).await?;
-        Ok(self.reconcile_quota(prepaid, || amount).delay_for_debt().await)
+        Ok(self.reconcile(prepaid, || amount).delay_for_debt().await)
     }
 
     /// Adjusts a prepaid charge to the amount that was used.
-    pub(in crate::service) fn reconcile_quota(
+    pub(in crate::service) fn reconcile(
         &self,
         mut prepaid: PrepaidQuota,
         used: impl FnOnce() -> u64,
@@ -250,11 +250,7 @@ impl Service {
     }
 
     /// The principal's limit per second, if it has one.
-    pub(in crate::service) fn quota_rate(
-        &self,
-        principal: &Principal,
-        limit: Limit,
-    ) -> Option<u64> {
+    pub(in crate::service) fn rate(&self, principal: &Principal, limit: Limit) -> Option<u64> {
         self.quota(principal, limit).map(|(rate, _)| rate)
     }
 
@@ -303,7 +299,7 @@ impl Service {
             let grant = tokio::select! {
                 biased;
                 grant = granted => grant,
-                () = self.access_revoked(principal) => return Err(access_changed()),
+                () = self.authorizer.access_revoked(principal) => return Err(access_changed()),
             };
             if queued.timer.is_some() {
                 prepaid.waited += self.clock.monotonic().saturating_sub(began);
@@ -312,7 +308,7 @@ impl Service {
             prepaid.grant = grant.map(|grant| (bucket, grant));
         }
         if !prepaid.waited.is_zero() {
-            self.check_credential(principal)?;
+            self.authorizer.check_credential(principal)?;
         }
         Ok(prepaid)
     }

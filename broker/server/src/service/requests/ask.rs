@@ -15,15 +15,16 @@ use litemap::LiteMap;
 use prost::Message;
 use v1::ask_all_response::Message as AskAllMessage;
 
+use super::RequestService;
 use super::responders::{Dispatch, PendingReply, ResponderSession, check_size, millis};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::check_service_name;
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
+use crate::service::NodeId;
 use crate::service::error::{CallError, from_peer};
 use crate::service::quotas::buckets::Limit;
 use crate::service::quotas::throttle::PrepaidQuota;
-use crate::service::{NodeId, Service};
 
 /// The default and maximum timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,7 +59,7 @@ fn validate_request(request: &v1::AskRequest) -> Result<Duration, BrokerError> {
     }
 }
 
-/// An instance that [`Service::register_responder`] has authorized and registered.
+/// An instance that [`RequestService::register_responder`] has authorized and registered.
 pub(crate) struct RegisteredInstance(v1::ServiceInstance);
 
 impl RegisteredInstance {
@@ -70,7 +71,7 @@ impl RegisteredInstance {
 /// The permission to send one request to a service. It is obtained before the request's body is
 /// read, so that a denied or throttled request takes no memory.
 pub(crate) struct AskPermit<'a> {
-    service: &'a Arc<Service>,
+    service: &'a Arc<RequestService>,
     principal: &'a Principal,
     deposit: PrepaidQuota,
 }
@@ -79,12 +80,16 @@ impl AskPermit<'_> {
     /// Sends the request to one instance of the service.
     pub(crate) async fn ask(self, request: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
         let Self { service, principal, deposit } = self;
-        service.reconcile_quota(deposit, || request.encoded_len() as u64);
-        service.reauthorize(principal, Right::Consume, Resource::Group(&request.service))?;
+        service.quotas.reconcile(deposit, || request.encoded_len() as u64);
+        service.authorizer.reauthorize(
+            principal,
+            Right::Consume,
+            Resource::Group(&request.service),
+        )?;
         let name = request.service.clone();
         let reply = service.ask_any(request).await?;
         let bytes = reply.encoded_len() as u64;
-        if service.charge_quota(principal, Limit::ConsumeBytes, bytes).await.is_err() {
+        if service.quotas.charge(principal, Limit::ConsumeBytes, bytes).await.is_err() {
             // The request has been handled, so the error must not invite a retry.
             return Err(BrokerError::NoAnswer { service: name }.into());
         }
@@ -99,20 +104,26 @@ impl AskPermit<'_> {
         replies_max: u32,
     ) -> Result<impl Stream<Item = AskAllMessage> + Send + use<>, BrokerError> {
         let (service, principal) = (Arc::clone(self.service), self.principal.clone());
-        service.reconcile_quota(self.deposit, || request.encoded_len() as u64);
+        service.quotas.reconcile(self.deposit, || request.encoded_len() as u64);
         // Replies cannot be throttled while the request's timeout runs, so they are charged
         // afterwards and delay the next request.
-        service.charge_quota(&principal, Limit::ConsumeBytes, 0).await?;
-        service.reauthorize(&principal, Right::Consume, Resource::Group(&request.service))?;
+        service.quotas.charge(&principal, Limit::ConsumeBytes, 0).await?;
+        service.authorizer.reauthorize(
+            &principal,
+            Right::Consume,
+            Resource::Group(&request.service),
+        )?;
         let (meter, reader) = (Arc::clone(&service), principal.clone());
         let replies = service.ask_each(request, replies_max)?.inspect(move |message| {
-            meter.overdraw(&reader, Limit::ConsumeBytes, message.encoded_len() as u64);
+            meter.quotas.overdraw(&reader, Limit::ConsumeBytes, message.encoded_len() as u64);
         });
-        Ok(replies.take_until(Box::pin(async move { service.access_revoked(&principal).await })))
+        Ok(replies.take_until(Box::pin(async move {
+            service.authorizer.access_revoked(&principal).await
+        })))
     }
 }
 
-impl Service {
+impl RequestService {
     /// Authorizes one request to the service `name`, and waits until the principal's quota admits
     /// `bytes`, if that size is known.
     pub(crate) async fn begin_ask<'a>(
@@ -121,8 +132,8 @@ impl Service {
         name: &str,
         bytes: Option<u64>,
     ) -> Result<AskPermit<'a>, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(name))?;
-        let deposit = self.prepay_body(principal, bytes).await?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(name))?;
+        let deposit = self.quotas.prepay_body(principal, bytes).await?;
         Ok(AskPermit { service: self, principal, deposit })
     }
 
@@ -268,7 +279,7 @@ impl Service {
         nodes.dedup();
         nodes.retain(|node| self.node.is_alive(*node));
         if !nodes.is_empty() {
-            let first = self.next_partition(nodes.len()) as usize;
+            let first = self.round_robin.pick(nodes.len()) as usize;
             nodes.rotate_left(first);
         }
         Ok(nodes)
@@ -364,7 +375,7 @@ impl Service {
         init: v1::ServeInit,
     ) -> Result<(ResponderSession, RegisteredInstance), BrokerError> {
         let mut instance = init.instance.unwrap_or_default();
-        self.authorize(principal, Right::Consume, Resource::Group(&instance.service))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(&instance.service))?;
         let questions_max = match init.questions_max {
             0 => CONCURRENCY_DEFAULT,
             1..=CONCURRENCY_MAX => init.questions_max,

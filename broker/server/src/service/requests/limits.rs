@@ -15,7 +15,7 @@ const PENDING_BYTES_MAX: u64 = 64 << 20;
 
 /// The limits on pending requests.
 #[derive(Debug)]
-pub(in crate::service) struct RequestLimits {
+pub(super) struct RequestLimits {
     slots: Arc<Semaphore>,
     bytes: ByteBudget,
 }
@@ -37,7 +37,7 @@ impl RequestLimits {
     }
 
     /// Takes a slot, then waits until the payload fits into the byte limit.
-    pub(in crate::service) async fn take(
+    pub(super) async fn take(
         &self,
         request: &v1::AskRequest,
     ) -> Result<RequestPermit, BrokerError> {
@@ -47,7 +47,7 @@ impl RequestLimits {
 }
 
 /// Counts a request as pending until it is dropped.
-pub(in crate::service) struct RequestPermit {
+pub(super) struct RequestPermit {
     _slot: OwnedSemaphorePermit,
     _bytes: Option<OwnedSemaphorePermit>,
 }

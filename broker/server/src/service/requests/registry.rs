@@ -7,13 +7,13 @@ use std::sync::Arc;
 use futures::{Stream, stream};
 use highwater_proto::v1;
 
+use super::RequestService;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{Lease, Registry, ServiceInstances, check_service_name};
 use crate::error::BrokerError;
-use crate::service::Service;
 use crate::service::error::{CallError, from_peer};
 
-impl Service {
+impl RequestService {
     /// Returns this node's copy of the registry. Fails until the node has caught up, because
     /// instances could be missing before that.
     pub(super) fn registry(&self) -> Result<Arc<Registry>, BrokerError> {
@@ -27,7 +27,7 @@ impl Service {
         principal: &Principal,
         instance: v1::ServiceInstance,
     ) -> Result<v1::ServiceInstance, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(&instance.service))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(&instance.service))?;
         self.node.register_instance(instance).await
     }
 
@@ -36,7 +36,7 @@ impl Service {
         principal: &Principal,
         request: &v1::RegistryServiceRenewRequest,
     ) -> Result<v1::RegistryServiceRenewResponse, CallError> {
-        self.authorize(principal, Right::Consume, Resource::Group(&request.service))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(&request.service))?;
         self.node.retry_at_leader(|| self.renew_at_leader(request)).await
     }
 
@@ -46,7 +46,7 @@ impl Service {
         service: String,
         id: String,
     ) -> Result<(), BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(&service))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(&service))?;
         self.node.deregister_instance(service, id).await
     }
 
@@ -55,7 +55,7 @@ impl Service {
         principal: &Principal,
         service: &str,
     ) -> Result<v1::RegistryServiceListResponse, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         let registry = self.registry()?;
         let instances = match service {
             "" => registry.leases().map(instance).collect(),
@@ -74,7 +74,7 @@ impl Service {
         service: String,
     ) -> Result<impl Stream<Item = v1::RegistryServiceWatchResponse> + Send + use<>, BrokerError>
     {
-        self.authorize(principal, Right::See, Resource::Cluster)?;
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         check_service_name(&service)?;
         self.registry()?;
         // A watcher holds only the last state sent to it, however slowly it reads: the next message

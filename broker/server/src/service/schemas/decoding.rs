@@ -17,11 +17,11 @@ use highwater_schemas::SchemaType;
 
 pub(crate) use self::resolve::SchemaDecoder;
 use self::resolve::{Registration, Resolution, Resolutions};
+use super::SchemaService;
 use crate::access::Principal;
 use crate::budget::{ReadLimits, Reservation, UNRESERVED_BYTES_MAX};
 use crate::env::Clock;
 use crate::error::BrokerError;
-use crate::service::Service;
 use crate::service::consume::decode::memory_bytes;
 
 /// A chunk size at which ordinary records need no reservation.
@@ -150,7 +150,7 @@ impl Part {
     }
 }
 
-impl Service {
+impl SchemaService {
     /// Removes at least one record from the front of `records`, and decodes the keys and values
     /// whose schemas `principal` may read. It stops once their JSON has reached `bytes_max`.
     ///

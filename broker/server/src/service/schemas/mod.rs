@@ -3,3 +3,35 @@
 pub(super) mod decoding;
 mod registry;
 mod validation;
+
+use std::sync::Arc;
+
+use super::authorizer::Authorizer;
+use super::wiring::Shared;
+use crate::budget::ReadLimits;
+use crate::env::{Clock, Tasks};
+use crate::metrics::Metrics;
+use crate::schemas::Schemas;
+
+/// Registers schemas, and validates and decodes records with them.
+pub(crate) struct SchemaService {
+    clock: Arc<dyn Clock>,
+    tasks: Tasks,
+    metrics: Arc<Metrics>,
+    schemas: Arc<Schemas>,
+    read_limits: Arc<ReadLimits>,
+    authorizer: Arc<Authorizer>,
+}
+
+impl SchemaService {
+    pub(super) fn new(shared: &Shared) -> Arc<Self> {
+        Arc::new(Self {
+            clock: Arc::clone(&shared.clock),
+            tasks: shared.tasks.clone(),
+            metrics: Arc::clone(&shared.metrics),
+            schemas: Arc::clone(&shared.schemas),
+            read_limits: Arc::clone(&shared.read_limits),
+            authorizer: Arc::clone(&shared.authorizer),
+        })
+    }
+}

@@ -3,14 +3,15 @@
 use highwater_proto::v1;
 use highwater_proto::v1::schema_service_list_versions_request::Filter;
 
+use super::SchemaService;
 use crate::access::Principal;
 use crate::access::rights::ANY;
 use crate::error::BrokerError;
+use crate::service::CallError;
 use crate::service::authorizer::subjects::SubjectAction;
-use crate::service::{CallError, Service};
 
-impl Service {
-    pub(crate) async fn register_schema(
+impl SchemaService {
+    pub(crate) async fn register(
         &self,
         principal: &Principal,
         request: v1::SchemaServiceRegisterRequest,
@@ -22,12 +23,12 @@ impl Service {
         let response = self.schemas.register(request).await?;
         if let Some(added) = response.version.as_ref().filter(|_| response.is_new) {
             let change = format!("registered schema {} as version {}", added.id, added.version);
-            self.audit_schema_change(principal, Some(&added.subject), change);
+            self.authorizer.audit_schema_change(principal, Some(&added.subject), change);
         }
         Ok(response)
     }
 
-    pub(crate) async fn lookup_schema(
+    pub(crate) async fn lookup(
         &self,
         principal: &Principal,
         request: v1::SchemaServiceLookupRequest,
@@ -37,7 +38,7 @@ impl Service {
         Ok(v1::SchemaServiceLookupResponse { version: Some(self.schemas.lookup(request).await?) })
     }
 
-    pub(crate) async fn check_schema(
+    pub(crate) async fn check(
         &self,
         principal: &Principal,
         request: v1::SchemaServiceCheckRequest,
@@ -48,15 +49,15 @@ impl Service {
     }
 
     /// Needs the permission to read any one subject that has the schema.
-    pub(crate) async fn get_schema(
+    pub(crate) async fn get(
         &self,
         principal: &Principal,
         request: v1::SchemaServiceGetSchemaRequest,
     ) -> Result<v1::SchemaServiceGetSchemaResponse, CallError> {
         self.admit_to_registry(principal)?;
-        let is_visible = |subject: &str| self.may_read_subject(principal, subject);
+        let is_visible = |subject: &str| self.authorizer.may_read_subject(principal, subject);
         let version = self.schemas.get_schema(request, &is_visible).await?;
-        match self.authorize_subject(principal, SubjectAction::Read, &version.subject) {
+        match self.authorizer.authorize_subject(principal, SubjectAction::Read, &version.subject) {
             Ok(()) => Ok(v1::SchemaServiceGetSchemaResponse { version: Some(version) }),
             // The denial would reveal the subject's name.
             Err(BrokerError::NotAllowed { .. }) => {
@@ -70,7 +71,7 @@ impl Service {
         }
     }
 
-    pub(crate) async fn get_schema_version(
+    pub(crate) async fn get_version(
         &self,
         principal: &Principal,
         request: v1::SchemaServiceGetVersionRequest,
@@ -86,11 +87,11 @@ impl Service {
         request: v1::SchemaServiceListSubjectsRequest,
     ) -> Result<v1::SchemaServiceListSubjectsResponse, CallError> {
         self.admit_to_registry(principal)?;
-        let is_visible = |subject: &str| self.may_read_subject(principal, subject);
+        let is_visible = |subject: &str| self.authorizer.may_read_subject(principal, subject);
         Ok(self.schemas.list_subjects(&request, &is_visible).await?)
     }
 
-    pub(crate) async fn list_schema_versions(
+    pub(crate) async fn list_versions(
         &self,
         principal: &Principal,
         request: v1::SchemaServiceListVersionsRequest,
@@ -101,11 +102,11 @@ impl Service {
             ) => self.admit_schema(principal, SubjectAction::Read, subject, None)?,
             _ => self.admit_to_registry(principal)?,
         }
-        let is_visible = |subject: &str| self.may_read_subject(principal, subject);
+        let is_visible = |subject: &str| self.authorizer.may_read_subject(principal, subject);
         Ok(self.schemas.list_versions(&request, &is_visible).await?)
     }
 
-    pub(crate) async fn delete_schema(
+    pub(crate) async fn delete(
         &self,
         principal: &Principal,
         request: v1::SchemaServiceDeleteRequest,
@@ -117,12 +118,12 @@ impl Service {
             (Some(_), Some(version)) => format!("{how} version {version}"),
             _ => format!("{how} the subject"),
         };
-        self.audit_schema_change(principal, Some(&request.subject), change);
+        self.authorizer.audit_schema_change(principal, Some(&request.subject), change);
         Ok(v1::SchemaServiceDeleteResponse { versions })
     }
 
     /// Every authenticated caller may read the settings of the whole registry.
-    pub(crate) async fn get_schema_settings(
+    pub(crate) async fn get_settings(
         &self,
         principal: &Principal,
         request: v1::SchemaServiceGetSettingsRequest,
@@ -134,24 +135,26 @@ impl Service {
         Ok(self.schemas.settings(&request.subject).await?)
     }
 
-    pub(crate) async fn update_schema_settings(
+    pub(crate) async fn update_settings(
         &self,
         principal: &Principal,
         request: v1::SchemaServiceUpdateSettingsRequest,
     ) -> Result<v1::SchemaServiceUpdateSettingsResponse, CallError> {
         let subject = Some(&*request.subject).filter(|it| !it.is_empty());
         match subject {
-            None => self.authorize_registry_settings(principal)?,
-            Some(subject) => self.authorize_subject(principal, SubjectAction::Manage, subject)?,
+            None => self.authorizer.authorize_registry_settings(principal)?,
+            Some(subject) => {
+                self.authorizer.authorize_subject(principal, SubjectAction::Manage, subject)?
+            }
         }
         self.schemas.check_usable()?;
         let response = self.schemas.update_settings(request.clone()).await?;
-        self.audit_schema_change(principal, subject, describe_update(&request));
+        self.authorizer.audit_schema_change(principal, subject, describe_update(&request));
         Ok(response)
     }
 
     /// Needs the permission to read every subject, because a deleted schema belongs to none.
-    pub(crate) async fn list_schema_ids(
+    pub(crate) async fn list_ids(
         &self,
         principal: &Principal,
         request: v1::SchemaIdServiceListRequest,
@@ -160,12 +163,12 @@ impl Service {
         Ok(self.schemas.used_ids(request.after).await?)
     }
 
-    pub(crate) async fn reserve_schema_ids(
+    pub(crate) async fn reserve_ids(
         &self,
         principal: &Principal,
         request: v1::SchemaIdServiceReserveRequest,
     ) -> Result<v1::SchemaIdServiceReserveResponse, CallError> {
-        self.authorize_registry_settings(principal)?;
+        self.authorizer.authorize_registry_settings(principal)?;
         self.schemas.check_usable()?;
         let ids = request.ids.ok_or_else(|| BrokerError::InvalidArgument {
             field: "ids".to_owned(),
@@ -175,13 +178,13 @@ impl Service {
         self.schemas.reserve_ids(ids).await?;
         let change =
             format!("reserved the IDs up to {highest}, and those of {removed} deleted schemas");
-        self.audit_schema_change(principal, None, change);
+        self.authorizer.audit_schema_change(principal, None, change);
         Ok(v1::SchemaIdServiceReserveResponse {})
     }
 
     /// Admits a request that names no subject. Its results must be filtered.
     fn admit_to_registry(&self, principal: &Principal) -> Result<(), BrokerError> {
-        self.check_authenticated(principal)?;
+        self.authorizer.check_authenticated(principal)?;
         self.schemas.check_usable()
     }
 
@@ -194,9 +197,13 @@ impl Service {
         subject: &str,
         definition: Option<&v1::SchemaDefinition>,
     ) -> Result<(), BrokerError> {
-        self.authorize_subject(principal, action, subject)?;
+        self.authorizer.authorize_subject(principal, action, subject)?;
         for reference in definition.iter().flat_map(|it| &it.references) {
-            self.authorize_subject(principal, SubjectAction::Read, &reference.subject)?;
+            self.authorizer.authorize_subject(
+                principal,
+                SubjectAction::Read,
+                &reference.subject,
+            )?;
         }
         self.schemas.check_usable()
     }

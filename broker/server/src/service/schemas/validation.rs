@@ -13,15 +13,16 @@ use highwater_proto::batch::{BatchError, BatchHeader, Compression, SchemaMismatc
 use highwater_proto::schema::{SchemaKey, VALUE_SCHEMA_HEADER};
 use highwater_proto::v1;
 
+use super::SchemaService;
 use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
 use crate::schemas::Schemas;
-use crate::service::{PublishError, Service};
+use crate::service::PublishError;
 
 /// The schemas that one pass over a batch remembers. A topic often mixes a few event types.
 const REMEMBERED_MAX: usize = 8;
 
-impl Service {
+impl SchemaService {
     /// Returns the first record of a validated batch that `topic` must reject.
     pub(in crate::service) async fn find_mismatch_in_batch(
         &self,

@@ -9,16 +9,15 @@ use futures::{FutureExt, future};
 use uuid::Uuid;
 
 use super::fetch::ShareOutcome;
-use super::queues::find_queue;
 use super::sessions::{FirstDelivery, Holder};
-use super::{SharePartition, SharePartitionError, ShareSessionError};
+use super::{SharePartition, SharePartitionError, ShareService, ShareSessionError};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::TopicView;
 use crate::error::BrokerError;
 use crate::groups::{check_group_name, check_member_id};
 use crate::queues::Action;
-use crate::service::Service;
+use crate::service::share_queues::find_queue;
 
 /// What a member does with a record that it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,10 +72,10 @@ pub(super) type ShareTopics = BTreeMap<Uuid, Result<Arc<TopicView>, SharePartiti
 
 type Settled = Result<(), SharePartitionError>;
 
-impl Service {
+impl ShareService {
     /// Acknowledges records, and returns once that is committed. Requires `consume` on the group,
     /// and on the topic for each partition.
-    pub(crate) async fn share_acknowledge(
+    pub(crate) async fn acknowledge(
         &self,
         principal: &Principal,
         request: ShareRequest,
@@ -96,10 +95,10 @@ impl Service {
         principal: &Principal,
         request: &ShareRequest,
     ) -> Result<(), BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(&request.group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(&request.group))?;
         check_group_name(&request.group)?;
         check_member_id(&request.member_id)?;
-        self.queues_view().map(drop)
+        self.queue_service.queues_view().map(drop)
     }
 
     pub(super) fn share_topics<'a>(
@@ -109,11 +108,13 @@ impl Service {
         partitions: impl Iterator<Item = &'a SharePartition>,
     ) -> ShareTopics {
         let find = |id: Uuid| -> Result<_, SharePartitionError> {
-            let name =
-                self.topic_name_by_id(principal, id).map_err(SharePartitionError::TopicId)?;
-            self.authorize(principal, Right::Consume, Resource::Topic(&name))?;
+            let name = self
+                .partitions
+                .topic_name_by_id(principal, id)
+                .map_err(SharePartitionError::TopicId)?;
+            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&name))?;
             let topic = self.node.topic(&name, &id.to_string())?;
-            self.check_share_queue(principal, Operation::READ, group, &topic)?;
+            self.authorizer.check_share_queue(principal, Operation::READ, group, &topic)?;
             Ok(topic)
         };
         let mut topics = ShareTopics::new();

@@ -12,10 +12,11 @@ use highwater_proto::batch::BatchHeader;
 use tokio::sync::watch;
 
 use super::acknowledge::{ShareRequest, ShareTopics};
-use super::queues::find_queue;
 use super::sessions::{FINAL_EPOCH, INITIAL_EPOCH, SessionHandle};
 use super::turns::Turns;
-use super::{ShareConnection, SharePartition, SharePartitionError, ShareSessionError};
+use super::{
+    ShareConnection, SharePartition, SharePartitionError, ShareService, ShareSessionError,
+};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, QueueId, QueueView};
@@ -23,7 +24,8 @@ use crate::error::BrokerError;
 use crate::queues::{AcquiredRange, Availability, Demand, QueuePartition, Sequel};
 use crate::service::consume::poll::QUOTA_WAIT_MAX;
 use crate::service::quotas::buckets::Limit;
-use crate::service::{FaultPoint, QueuePosition, Service, Throttle};
+use crate::service::share_queues::find_queue;
+use crate::service::{FaultPoint, QueuePosition, Throttle};
 
 /// The interval between attempts in a partition that stays ready but delivers nothing, as it does
 /// while a poison message waits for a member that holds nothing.
@@ -137,10 +139,10 @@ impl Fetch<'_> {
     }
 }
 
-impl Service {
+impl ShareService {
     /// Acknowledges records and acquires new ones. `added` and `forgotten` change the session's
     /// partitions. Requires `consume` on the group, and on the topic for each partition.
-    pub(crate) async fn share_fetch(
+    pub(crate) async fn fetch(
         &self,
         principal: &Principal,
         request: ShareRequest,
@@ -223,7 +225,7 @@ impl Service {
                 }
             };
             let opened = queue.clone().and_then(|(queue, turns)| {
-                self.check_fault(FaultPoint::Read, &queue.topic)?;
+                self.faults.check(FaultPoint::Read, &queue.topic)?;
                 let handle = self.queues.partition(&queue, partition.number())?;
                 Ok(Source { partition, queue, handle, turns })
             });
@@ -291,9 +293,9 @@ impl Service {
         let (principal, before) = (fetch.principal, fetch.bytes);
         let space_left = fetch.bounds.bytes_max.saturating_sub(before);
         let prepaid =
-            self.prepay_read_within(principal, space_left, QUOTA_WAIT_MAX, position).await;
+            self.quotas.prepay_read_within(principal, space_left, QUOTA_WAIT_MAX, position).await;
         let Some(prepaid) = prepaid else {
-            let remaining = self.overdraw(principal, Limit::ConsumeBytes, 0);
+            let remaining = self.quotas.overdraw(principal, Limit::ConsumeBytes, 0);
             fetch.throttle = Throttle { waited: QUOTA_WAIT_MAX, remaining };
             fetch.is_complete = true;
             return;
@@ -318,7 +320,7 @@ impl Service {
         }
         fetch.is_complete |= fetch.bytes >= bytes_max || (must_drain && fetch.records > 0);
         // A short wait may only mean that another read had not returned its unused quota yet.
-        let remaining = self.reconcile_quota(prepaid, || fetch.bytes - before).remaining;
+        let remaining = self.quotas.reconcile(prepaid, || fetch.bytes - before).remaining;
         fetch.throttle = Throttle { waited: Duration::ZERO, remaining };
     }
 
@@ -329,10 +331,23 @@ impl Service {
         source: &Source,
         bytes_max: u64,
     ) -> Result<bool, BrokerError> {
-        self.reauthorize(fetch.principal, Right::Consume, Resource::Group(fetch.group))?;
-        self.reauthorize(fetch.principal, Right::Consume, Resource::Topic(&source.queue.topic))?;
-        if self.has_queue_deny_rule(fetch.principal, Operation::READ, &source.queue.name) {
-            self.reauthorize(fetch.principal, Right::Consume, Resource::Queue(&source.queue.name))?;
+        self.authorizer.reauthorize(
+            fetch.principal,
+            Right::Consume,
+            Resource::Group(fetch.group),
+        )?;
+        self.authorizer.reauthorize(
+            fetch.principal,
+            Right::Consume,
+            Resource::Topic(&source.queue.topic),
+        )?;
+        if self.authorizer.has_queue_deny_rule(fetch.principal, Operation::READ, &source.queue.name)
+        {
+            self.authorizer.reauthorize(
+                fetch.principal,
+                Right::Consume,
+                Resource::Queue(&source.queue.name),
+            )?;
         }
         let demand = Demand {
             count_max: fetch.bounds.records_max - fetch.records,
@@ -355,7 +370,12 @@ impl Service {
             let repeated = record_count(ranges.iter().filter(|range| range.delivery_count > 1));
             let (records, bytes) = (record_count(&ranges), byte_count(&batches));
             let partition = source.partition.number();
-            self.count_delivered(&source.queue, partition, (records, repeated), bytes);
+            self.queue_service.count_delivered(
+                &source.queue,
+                partition,
+                (records, repeated),
+                bytes,
+            );
             fetch.add(source.partition, batches, ranges);
         }
         Ok(acquired.sequel != Sequel::More)

@@ -1,40 +1,42 @@
-//! Joins, describes and deletes share groups.
+//! Joins and describes share groups.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::queues::find_queue;
+use super::ShareService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{Node, QueueView};
-use crate::error::{Argument, BrokerError, CapacityLimit, QueueErrorKind};
+use crate::error::{BrokerError, CapacityLimit};
 use crate::groups::{
     DescribedShareGroup, JoinRejection, MemberError, ShareAssignment, ShareHeartbeat,
     ShareHeartbeatResponse,
 };
+use crate::service::CallError;
 use crate::service::authorizer::groups::memoize;
-use crate::service::{CallError, Service};
+use crate::service::share_queues::find_queue;
 
 /// The longest time that a heartbeat spends creating queues. The next request continues.
 const CREATION_WAIT_MAX: Duration = Duration::from_secs(5);
 
-impl Service {
+impl ShareService {
     /// Handles a member's heartbeat. Requires `consume` on the group, and `see` on the subscribed
     /// topics; ShareFetch checks `consume` on those.
-    pub(crate) async fn share_heartbeat(
+    pub(crate) async fn heartbeat(
         self: &Arc<Self>,
         principal: &Principal,
         request: ShareHeartbeat,
     ) -> Result<ShareHeartbeatResponse, MemberError> {
         let group = request.group.clone();
-        self.authorize(principal, Right::Consume, Resource::Group(&group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(&group))?;
         for topic in request.topics.iter().flatten() {
-            self.authorize(principal, Right::See, Resource::Topic(topic))
+            self.authorizer
+                .authorize(principal, Right::See, Resource::Topic(topic))
                 .map_err(|_| MemberError::HiddenTopic)?;
         }
-        self.queues_view()?;
+        self.queue_service.queues_view()?;
         let (service, caller) = (Arc::clone(self), principal.clone());
-        let is_visible = memoize(move |topic| service.may_see(&caller, Resource::Topic(topic)));
+        let is_visible =
+            memoize(move |topic| service.authorizer.may_see(&caller, Resource::Topic(topic)));
         let response = self.groups.share_heartbeat(request, Box::new(is_visible)).await?;
         let created = self.create_share_queues(principal, &group, &response.assignment);
         let wait_max = CREATION_WAIT_MAX.min(response.interval);
@@ -53,8 +55,15 @@ impl Service {
         let view = self.node.shared_view();
         for topic in assignment.keys().filter_map(|name| view.topics.get(name)) {
             if find_queue(&view, group, topic).is_some()
-                || !self.is_allowed(principal, Operation::READ, Resource::Topic(&topic.name))
-                || self.check_share_queue(principal, Operation::READ, group, topic).is_err()
+                || !self.authorizer.is_allowed(
+                    principal,
+                    Operation::READ,
+                    Resource::Topic(&topic.name),
+                )
+                || self
+                    .authorizer
+                    .check_share_queue(principal, Operation::READ, group, topic)
+                    .is_err()
             {
                 continue;
             }
@@ -76,43 +85,18 @@ impl Service {
 
     /// Describes a share group that this node coordinates, without the topics that `principal` may
     /// not see. Requires `see` on the group.
-    pub(crate) async fn describe_share_group(
+    pub(crate) async fn describe_group(
         &self,
         principal: &Principal,
         group: &str,
     ) -> Result<DescribedShareGroup, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
         let mut described = self.groups.describe_share_group(group).await?;
-        let mut is_visible = self.topic_filter(principal);
+        let mut is_visible = self.authorizer.topic_filter(principal);
         for member in &mut described.members {
             member.topics.retain(|topic| is_visible(topic));
             member.assignment.retain(|topic, _| is_visible(topic));
         }
         Ok(described)
-    }
-
-    /// Deletes an empty group of any type that this node coordinates. A share group's own queues go
-    /// first, so that a failed attempt can be repeated.
-    pub(crate) async fn delete_group_here(&self, group: &str) -> Result<(), BrokerError> {
-        let may_create = false;
-        match self.groups.check_share_group_is_empty(group, may_create).await {
-            Ok(()) => {
-                self.node.confirm_metadata().await?;
-                let view = self.node.shared_view();
-                for queue in view.queues.of_share_group(group).cloned().collect::<Vec<_>>() {
-                    delete_if_present(&self.node, &queue).await?;
-                }
-            }
-            Err(error) if Argument::from_error(&error) == Some(Argument::GroupType) => {}
-            Err(error) => return Err(error),
-        }
-        self.groups.delete(group).await
-    }
-}
-
-pub(super) async fn delete_if_present(node: &Node, queue: &QueueView) -> Result<(), BrokerError> {
-    match node.delete_queue(queue).await {
-        Err(BrokerError::Queue { kind: QueueErrorKind::Unknown, .. }) => Ok(()),
-        deleted => deleted,
     }
 }

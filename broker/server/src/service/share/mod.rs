@@ -8,7 +8,7 @@ mod acknowledge;
 mod fetch;
 mod members;
 mod offsets;
-pub(super) mod queues;
+mod queues;
 mod sessions;
 mod turns;
 
@@ -20,9 +20,58 @@ pub(crate) use self::acknowledge::{Acknowledgement, PartitionAcknowledgements, S
 pub(crate) use self::fetch::{ShareFetchBounds, ShareOutcome, SharePartitionOutcome};
 pub(crate) use self::offsets::{ShareOffset, ShareTopicOffsets};
 pub(crate) use self::sessions::ShareConnection;
-pub(super) use self::sessions::ShareSessions;
+use self::sessions::ShareSessions;
+use super::authorizer::Authorizer;
+use super::fault_hook::Faults;
+use super::partitions::PartitionService;
+use super::queues::QueueService;
+use super::quotas::QuotaService;
+use super::wiring::Shared;
 use super::{CallError, TopicIdError, partition_number};
+use crate::cluster::Node;
+use crate::env::Clock;
 use crate::error::BrokerError;
+use crate::groups::Groups;
+use crate::metrics::Metrics;
+use crate::queues::Queues;
+
+/// Serves share groups' members, sessions and offsets.
+pub(crate) struct ShareService {
+    node: Node,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    groups: Groups,
+    queues: Queues,
+    faults: Faults,
+    authorizer: Arc<Authorizer>,
+    quotas: Arc<QuotaService>,
+    partitions: Arc<PartitionService>,
+    queue_service: Arc<QueueService>,
+    share_sessions: ShareSessions,
+}
+
+impl ShareService {
+    pub(super) fn new(
+        shared: &Shared,
+        quotas: &Arc<QuotaService>,
+        partitions: &Arc<PartitionService>,
+        queue_service: &Arc<QueueService>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            clock: Arc::clone(&shared.clock),
+            metrics: Arc::clone(&shared.metrics),
+            groups: shared.groups.clone(),
+            queues: shared.queues.clone(),
+            faults: shared.faults.clone(),
+            authorizer: Arc::clone(&shared.authorizer),
+            quotas: Arc::clone(quotas),
+            partitions: Arc::clone(partitions),
+            queue_service: Arc::clone(queue_service),
+            share_sessions: ShareSessions::new(shared.queues.clone()),
+        })
+    }
+}
 
 /// A partition, as share sessions identify it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

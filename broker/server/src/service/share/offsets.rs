@@ -6,15 +6,15 @@ use std::sync::Arc;
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1::{self, position};
 
-use super::SharePartitionError;
-use super::members::delete_if_present;
-use super::queues::{find_queue, own_queue, own_queue_name};
+use super::{SharePartitionError, ShareService};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{Node, QueueView, SharedView, TopicView};
 use crate::error::BrokerError;
 use crate::groups::check_group_name;
-use crate::service::{CallError, Service, partition_number};
+use crate::service::groups::admin::delete_if_present;
+use crate::service::share_queues::{find_queue, own_queue, own_queue_name};
+use crate::service::{CallError, partition_number};
 
 /// The number of partitions that are moved concurrently.
 const SEEK_CONCURRENCY: usize = 16;
@@ -47,36 +47,36 @@ impl<T> ShareTopicOffsets<T> {
     }
 }
 
-impl Service {
+impl ShareService {
     /// Returns a group's progress in some partitions, or in all topics that `principal` may see.
     /// Where the group has none, the result is `None`. Requires `see` on the group and the topics.
-    pub(crate) async fn describe_share_offsets(
+    pub(crate) async fn describe_offsets(
         &self,
         principal: &Principal,
         group: &str,
         topics: Option<Vec<(String, Vec<i32>)>>,
     ) -> Result<Vec<ShareTopicOffsets<Option<ShareOffset>>>, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Group(group))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
         check_group_name(group)?;
-        let view = self.queues_view()?;
+        let view = self.queue_service.queues_view()?;
         let topics = topics.unwrap_or_else(|| {
             let mut topics = topics_of(&view, group);
-            topics.retain(|topic, _| self.may_see(principal, Resource::Topic(topic)));
+            topics.retain(|topic, _| self.authorizer.may_see(principal, Resource::Topic(topic)));
             topics.into_iter().collect()
         });
         let mut results = Vec::with_capacity(topics.len());
         for (topic, indexes) in topics {
             let queue = view.topics.get(&topic).and_then(|it| find_queue(&view, group, it));
             let check_queue = |queue: &Arc<QueueView>| {
-                self.check_queue_not_denied(principal, Operation::DESCRIBE, &queue.name)
+                self.authorizer.check_queue_not_denied(principal, Operation::DESCRIBE, &queue.name)
             };
-            let allowed = self.authorize(principal, Right::See, Resource::Topic(&topic));
+            let allowed = self.authorizer.authorize(principal, Right::See, Resource::Topic(&topic));
             if let Err(error) = allowed.and_then(|()| queue.iter().try_for_each(check_queue)) {
                 results.push(ShareTopicOffsets::failed(topic, indexes, &error.into()));
                 continue;
             }
             let described = match &queue {
-                Some(queue) => self.describe_queue_unchecked(queue).await.partitions,
+                Some(queue) => self.queue_service.describe_unchecked(queue).await.partitions,
                 None => Vec::new(),
             };
             let partitions = indexes.into_iter().map(|index| {
@@ -92,14 +92,14 @@ impl Service {
     /// Moves an empty group that this node coordinates, and creates it if necessary. As in Kafka,
     /// that requires `consume` on the group and the topics. Moving a queue that the group does not
     /// own affects other workers, so it also requires `admin` on that queue.
-    pub(crate) async fn alter_share_offsets(
+    pub(crate) async fn alter_offsets(
         &self,
         principal: &Principal,
         group: &str,
         topics: Vec<(String, Vec<(i32, i64)>)>,
     ) -> Result<Vec<ShareTopicOffsets<()>>, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Group(group))?;
-        self.queues_view()?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))?;
+        self.queue_service.queues_view()?;
         let may_create = true;
         self.groups.check_share_group_is_empty(group, may_create).await?;
         let mut results = Vec::with_capacity(topics.len());
@@ -130,15 +130,17 @@ impl Service {
         group: &str,
         topic: &str,
     ) -> Result<Arc<QueueView>, CallError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
         let topic = self.node.topic(topic, "")?;
-        self.check_share_queue(principal, Operation::ALTER, group, &topic)?;
+        self.authorizer.check_share_queue(principal, Operation::ALTER, group, &topic)?;
         let queue = self.ensure_share_queue(group, &topic).await?;
         if queue.share_group().is_none() {
-            self.authorize_admin(principal, Operation::ALTER, Resource::Queue(&queue.name)).await?;
+            self.authorizer
+                .authorize_admin(principal, Operation::ALTER, Resource::Queue(&queue.name))
+                .await?;
         } else {
             // `consume` on the group is what allows this move.
-            self.check_queue_not_denied(principal, Operation::READ, &queue.name)?;
+            self.authorizer.check_queue_not_denied(principal, Operation::READ, &queue.name)?;
         }
         Ok(queue)
     }
@@ -150,8 +152,9 @@ impl Service {
         partition: u32,
         offset: i64,
     ) -> Result<(), CallError> {
-        let seek =
-            |at| self.seek_queue_unchecked(queue, Some(partition), v1::Position { at: Some(at) });
+        let seek = |at| {
+            self.queue_service.seek_unchecked(queue, Some(partition), v1::Position { at: Some(at) })
+        };
         match seek(position::At::Offset(offset)).await {
             Err(error) if offset >= 0 && error.log_start_above(offset).is_some() => {
                 seek(position::At::Start(position::Start {})).await.map(drop)
@@ -162,14 +165,16 @@ impl Service {
 
     /// Deletes the queues that an empty group has created for these topics. Requires DELETE on the
     /// group, and `consume` on the topics.
-    pub(crate) async fn delete_share_offsets(
+    pub(crate) async fn delete_offsets(
         &self,
         principal: &Principal,
         group: &str,
         topics: &[String],
     ) -> Result<Vec<Result<(), SharePartitionError>>, BrokerError> {
-        let node =
-            self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
+        let node = self
+            .authorizer
+            .authorize_admin(principal, Operation::DELETE, Resource::Group(group))
+            .await?;
         let may_create = false;
         self.groups.check_share_group_is_empty(group, may_create).await?;
         // A queue may just have been created through another node.
@@ -177,11 +182,13 @@ impl Service {
         let mut results = Vec::with_capacity(topics.len());
         for topic in topics {
             let found = self
+                .authorizer
                 .authorize(principal, Right::Consume, Resource::Topic(topic))
                 .and_then(|()| node.topic(topic, ""))
                 .and_then(|topic| {
                     let queue = own_queue_name(group, &topic);
-                    self.check_queue_not_denied(principal, Operation::DELETE, &queue)
+                    self.authorizer
+                        .check_queue_not_denied(principal, Operation::DELETE, &queue)
                         .map(|()| topic)
                 });
             results.push(match found {

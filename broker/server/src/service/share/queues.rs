@@ -1,43 +1,17 @@
-//! Finds and creates the queue through which a share group reads a topic.
+//! Creates the queue through which a share group reads a topic.
 
 use std::sync::Arc;
 
 use highwater_proto::v1::{self, position};
 
+use super::ShareService;
 use crate::cluster::group_config::OffsetReset;
-use crate::cluster::{GroupConfig, QueueView, SharedView, TopicView};
+use crate::cluster::{GroupConfig, QueueView, TopicView};
 use crate::error::QueueErrorKind;
-use crate::service::{CallError, Service};
+use crate::service::CallError;
+use crate::service::share_queues::{find_queue, own_queue_name};
 
-pub(super) fn own_queue_name(group: &str, topic: &TopicView) -> String {
-    format!("{group}:{}", topic.name)
-}
-
-/// Returns the queue `GROUP:TOPIC`, which belongs to the group and is deleted with it.
-pub(super) fn own_queue(
-    view: &SharedView,
-    group: &str,
-    topic: &TopicView,
-) -> Option<Arc<QueueView>> {
-    queue_named(view, &own_queue_name(group, topic), topic)
-}
-
-/// Returns the topic's queue that is named like the group, or else the group's own.
-pub(super) fn find_queue(
-    view: &SharedView,
-    group: &str,
-    topic: &TopicView,
-) -> Option<Arc<QueueView>> {
-    // A group that is named `OTHER:TOPIC` must not reach the queue of the group `OTHER`.
-    let native = queue_named(view, group, topic).filter(|queue| queue.share_group().is_none());
-    native.or_else(|| own_queue(view, group, topic))
-}
-
-fn queue_named(view: &SharedView, name: &str, topic: &TopicView) -> Option<Arc<QueueView>> {
-    view.queues.get(name).filter(|queue| queue.topic_id == topic.id).cloned()
-}
-
-impl Service {
+impl ShareService {
     /// Returns the group's queue of a topic, and creates it on first use.
     pub(super) async fn ensure_share_queue(
         &self,
@@ -73,7 +47,7 @@ impl Service {
             ..Default::default()
         };
         // Boxed, so that this rare path does not enlarge the future of every request.
-        Box::pin(self.create_queue_unchecked(&self.node, request)).await?;
+        Box::pin(self.queue_service.create_unchecked(&self.node, request)).await?;
         Ok(find().ok_or_else(|| QueueErrorKind::unknown(&name))?)
     }
 }

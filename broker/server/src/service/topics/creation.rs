@@ -5,16 +5,14 @@ use std::sync::Arc;
 
 use highwater_proto::v1;
 
+use super::TopicService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
-use crate::cluster::{Node, check_topic_name};
+use crate::cluster::check_topic_name;
 use crate::error::BrokerError;
 use crate::service::authorizer::topics::Grant;
-use crate::service::cluster::visible::count;
 use crate::service::partitions::describe::DescribeFor;
-use crate::service::{
-    NodeId, Service, TopicView, is_internal, reject_internal_topic, topic_config,
-};
+use crate::service::{NodeId, TopicView, count, is_internal, reject_internal_topic, topic_config};
 
 /// The settings of a topic to create. Zero selects the cluster's default.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +27,7 @@ pub(crate) struct NewTopic {
 /// Permission to create one topic. A protocol obtains it before it validates its own fields,
 /// because a denial takes precedence over other errors.
 pub(crate) struct TopicCreation<'a> {
-    service: &'a Service,
+    service: &'a TopicService,
     principal: &'a Principal,
     name: &'a str,
     grant: Grant,
@@ -39,7 +37,7 @@ impl TopicCreation<'_> {
     /// Whether the principal may read the new topic's configuration in Kafka's terms (KIP-525).
     pub(crate) fn may_describe_configs(&self) -> bool {
         let topic = Resource::Topic(self.name);
-        self.service.is_allowed(self.principal, Operation::DESCRIBE_CONFIGS, topic)
+        self.service.authorizer.is_allowed(self.principal, Operation::DESCRIBE_CONFIGS, topic)
     }
 
     /// Validates the topic without creating it, and returns its summary. The ID is empty.
@@ -100,7 +98,7 @@ impl TopicCreation<'_> {
     fn audit_created(&self) {
         if self.grant.is_cluster_wide {
             let topic = Resource::Topic(self.name).to_string();
-            self.service.audit_change(self.principal, topic, "created".to_owned());
+            self.service.authorizer.audit_change(self.principal, topic, "created".to_owned());
         }
     }
 
@@ -124,62 +122,45 @@ impl TopicCreation<'_> {
     }
 }
 
-impl Service {
+impl TopicService {
     /// Requires CREATE on the topic or on the cluster.
-    pub(crate) async fn begin_topic_creation<'a>(
+    pub(crate) async fn begin_creation<'a>(
         &'a self,
         principal: &'a Principal,
         name: &'a str,
     ) -> Result<TopicCreation<'a>, BrokerError> {
-        let grant =
-            self.authorize_on_topic_or_cluster(principal, &[Operation::CREATE], name).await?;
+        let grant = self
+            .authorizer
+            .authorize_on_topic_or_cluster(principal, &[Operation::CREATE], name)
+            .await?;
         Ok(TopicCreation { service: self, principal, name, grant })
     }
 
-    pub(crate) async fn create_topic(
+    pub(crate) async fn create(
         &self,
         principal: &Principal,
         request: v1::TopicServiceCreateRequest,
     ) -> Result<v1::Topic, BrokerError> {
         let (name, topic) = split(request);
-        let created = self.begin_topic_creation(principal, &name).await?.create(topic).await?;
-        Ok(self.describe_permitted(principal, &created, DescribeFor::Health).await)
+        let created = self.begin_creation(principal, &name).await?.create(topic).await?;
+        Ok(self.partitions.describe_permitted(principal, &created, DescribeFor::Health).await)
     }
 
     /// Returns a topic that `principal` may see. A missing one is created with the defaults, which
     /// takes the same permission as creating it explicitly.
-    pub(crate) async fn topic_or_create(
+    pub(crate) async fn get_or_create(
         &self,
         principal: &Principal,
         name: &str,
     ) -> Result<Arc<TopicView>, BrokerError> {
-        match self.topic_for(principal, name) {
+        match self.partitions.topic_for(principal, name) {
             Err(BrokerError::UnknownTopic { .. }) => {}
             found => return found,
         }
-        let creation = self.begin_topic_creation(principal, name).await?;
-        let topic = self.create_with_defaults(&creation.grant.node, name).await?;
+        let creation = self.begin_creation(principal, name).await?;
+        let topic = self.partitions.create_with_defaults(&creation.grant.node, name).await?;
         creation.audit_created();
         Ok(topic)
-    }
-
-    /// Creates a topic on first use, or returns the one that a concurrent request has created. A
-    /// topic whose explicit creation was rejected stays unknown.
-    pub(in crate::service) async fn create_with_defaults(
-        &self,
-        node: &Node,
-        name: &str,
-    ) -> Result<Arc<TopicView>, BrokerError> {
-        reject_internal_topic(name)?;
-        check_topic_name(name)?;
-        let partitions = self.config.topics.default_partitions;
-        match node.auto_create_topic(name, partitions).await {
-            Err(BrokerError::TopicExists { .. }) => {
-                let topic = node.shared_view().topics.get(name).cloned();
-                topic.ok_or_else(|| node.unknown_topic(name))
-            }
-            created => created,
-        }
     }
 }
 

@@ -10,12 +10,12 @@ use highwater_proto::internal::UpdateTopic;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::v1;
 
+use super::TopicService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::topic_config::{complete, is_being_restored};
 use crate::cluster::{QueueRetention, QueueView, SharedView, TopicView, command};
 use crate::groups::group_of_dead_letter_topic;
-use crate::service::Service;
 
 type Config = BTreeMap<String, String>;
 
@@ -44,7 +44,7 @@ fn describe(set: &Config) -> String {
     Vec::from_iter(set.iter().map(|(key, value)| format!("{key}={value}"))).join(" and ")
 }
 
-impl Service {
+impl TopicService {
     /// Extends a queue's dead-letter topic, if `principal` or the letters' owner may configure it.
     pub(in crate::service) async fn retain_letters_of_queue(
         &self,
@@ -79,7 +79,7 @@ impl Service {
             let set = self.node.topic(&topic.name, "").map(|it| lacks(&it)).unwrap_or_default();
             if !set.is_empty()
                 && self.may_configure(principal, &topic.name)
-                && let Ok(fetched) = self.fetch_offsets_anywhere(group).await
+                && let Ok(fetched) = self.offsets.fetch_anywhere(group).await
                 && fetched.offsets.iter().any(|it| it.topic == source.name)
             {
                 self.extend_retention(Some(principal), &topic.name, set).await;
@@ -88,7 +88,7 @@ impl Service {
     }
 
     fn may_configure(&self, principal: &Principal, topic: &str) -> bool {
-        self.has_permission(principal, Operation::ALTER_CONFIGS, Resource::Topic(topic))
+        self.authorizer.has_permission(principal, Operation::ALTER_CONFIGS, Resource::Topic(topic))
     }
 
     async fn extend_retention(&self, principal: Option<&Principal>, topic: &str, set: Config) {
@@ -106,7 +106,7 @@ impl Service {
         }
         tracing::info!(topic, change, "changed a topic");
         if let Some(principal) = principal {
-            self.audit_change(principal, Resource::Topic(topic).to_string(), change);
+            self.authorizer.audit_change(principal, Resource::Topic(topic).to_string(), change);
         }
     }
 
@@ -118,8 +118,8 @@ impl Service {
         let view = self.node.shared_view();
         let notice = |queue: &QueueView| {
             let (name, set) = shortfall(&view, queue)?;
-            let is_visible = self.may_see(principal, Resource::Queue(&queue.name))
-                && self.may_see_config(principal, &queue.topic);
+            let is_visible = self.authorizer.may_see(principal, Resource::Queue(&queue.name))
+                && self.authorizer.may_see_config(principal, &queue.topic);
             is_visible.then(|| {
                 format!(
                     "the dead letters of queue '{}' can expire before their events: set {} on topic '{name}'",

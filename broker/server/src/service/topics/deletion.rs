@@ -5,6 +5,7 @@ use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::{internal, v1};
 use uuid::Uuid;
 
+use super::TopicService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster;
@@ -12,7 +13,7 @@ use crate::error::BrokerError;
 use crate::service::authorizer::topics::Grant;
 use crate::service::error::{CallError, from_peer};
 use crate::service::topic_config::TopicConfig;
-use crate::service::{Service, reject_internal_topic, wire_offset, with_deferred_inputs};
+use crate::service::{reject_internal_topic, wire_offset, with_deferred_inputs};
 
 /// The partitions of one request that are trimmed together, so that they share a sync.
 const TRIM_CONCURRENCY: usize = 64;
@@ -24,16 +25,17 @@ pub(crate) struct DeletionById {
     pub(crate) outcome: Result<(), BrokerError>,
 }
 
-impl Service {
+impl TopicService {
     /// Deletes a topic and returns the ID that it had. As in Kafka, this requires DELETE on the
     /// cluster, or DELETE and DESCRIBE on the topic.
-    pub(crate) async fn delete_topic(
+    pub(crate) async fn delete(
         &self,
         principal: &Principal,
         name: &str,
     ) -> Result<String, BrokerError> {
         let operations = [Operation::DELETE, Operation::DESCRIBE];
-        let grant = self.authorize_on_topic_or_cluster(principal, &operations, name).await?;
+        let grant =
+            self.authorizer.authorize_on_topic_or_cluster(principal, &operations, name).await?;
         reject_internal_topic(name)?;
         let id = self.node.topic(name, "")?.id.clone();
         self.propose_deletion(principal, &grant, name, id.clone()).await?;
@@ -41,28 +43,32 @@ impl Service {
     }
 
     /// Deletes the topic with this ID; `None` if there is none. DESCRIBE is not required.
-    pub(crate) async fn delete_topic_by_id(
+    pub(crate) async fn delete_by_id(
         &self,
         principal: &Principal,
         id: Uuid,
     ) -> Option<DeletionById> {
         let name = self.topic_names.find(&self.node.shared_view(), id)?;
         let operations = [Operation::DELETE];
-        Some(match self.authorize_on_topic_or_cluster(principal, &operations, &name).await {
-            Ok(grant) => {
-                let outcome = self.propose_deletion(principal, &grant, &name, id.to_string()).await;
-                DeletionById { name: Some(name), outcome }
-            }
-            Err(error) if self.may_see(principal, Resource::Topic(&name)) => {
-                DeletionById { name: Some(name), outcome: Err(error) }
-            }
-            // The usual message would name the topic.
-            Err(BrokerError::NotAllowed { .. }) => {
-                let why = format!("{principal} may not delete the topic with ID {id}");
-                DeletionById { name: None, outcome: Err(BrokerError::NotAllowed { why }) }
-            }
-            Err(error) => DeletionById { name: None, outcome: Err(error) },
-        })
+        Some(
+            match self.authorizer.authorize_on_topic_or_cluster(principal, &operations, &name).await
+            {
+                Ok(grant) => {
+                    let outcome =
+                        self.propose_deletion(principal, &grant, &name, id.to_string()).await;
+                    DeletionById { name: Some(name), outcome }
+                }
+                Err(error) if self.authorizer.may_see(principal, Resource::Topic(&name)) => {
+                    DeletionById { name: Some(name), outcome: Err(error) }
+                }
+                // The usual message would name the topic.
+                Err(BrokerError::NotAllowed { .. }) => {
+                    let why = format!("{principal} may not delete the topic with ID {id}");
+                    DeletionById { name: None, outcome: Err(BrokerError::NotAllowed { why }) }
+                }
+                Err(error) => DeletionById { name: None, outcome: Err(error) },
+            },
+        )
     }
 
     async fn propose_deletion(
@@ -76,7 +82,11 @@ impl Service {
         let delete = internal::DeleteTopic { name: name.to_owned(), id };
         grant.node.propose_metadata(cluster::command(Command::DeleteTopic(delete))).await?;
         if grant.is_cluster_wide {
-            self.audit_change(principal, Resource::Topic(name).to_string(), "deleted".to_owned());
+            self.authorizer.audit_change(
+                principal,
+                Resource::Topic(name).to_string(),
+                "deleted".to_owned(),
+            );
         }
         Ok(())
     }
@@ -110,7 +120,7 @@ impl Service {
 
     /// Unlike deleting a topic, deleting records is not covered by DELETE on the cluster.
     async fn authorize_trim(&self, principal: &Principal, name: &str) -> Result<(), BrokerError> {
-        self.authorize_on_topic(principal, &[Operation::DELETE], name).await?;
+        self.authorizer.authorize_on_topic(principal, &[Operation::DELETE], name).await?;
         reject_internal_topic(name)
     }
 

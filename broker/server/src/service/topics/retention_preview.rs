@@ -12,10 +12,11 @@ use highwater_proto::internal::{
     PreviewRetentionRequest, PreviewRetentionResponse, RetentionPreview,
 };
 
+use super::TopicService;
 use crate::access::{Principal, Resource};
 use crate::cluster::GroupId;
 use crate::cluster::topic_config::TopicConfig;
-use crate::service::{NodeId, Service, TopicView};
+use crate::service::{NodeId, TopicView, run_blocking};
 
 /// Records that expire within this time count as deleted. Otherwise a retention of a few seconds
 /// would look harmless on a topic that was just written. It also covers the time that the user
@@ -26,7 +27,7 @@ const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node has to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Service {
+impl TopicService {
     /// Reports what replacing a topic's configuration with `planned` would delete. For a principal
     /// that may not see the topic, the records are not counted and every partition is unknown.
     pub(super) async fn preview_deletion(
@@ -63,7 +64,7 @@ impl Service {
             return deletion;
         }
         deletion.unknown_partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-        if ages_by_timestamp || !self.may_see(principal, Resource::Topic(&topic.name)) {
+        if ages_by_timestamp || !self.authorizer.may_see(principal, Resource::Topic(&topic.name)) {
             return deletion;
         }
 
@@ -118,7 +119,7 @@ impl Service {
                 .ok()?
                 .ok()?;
             let find = move || handle.first_retained_offset(now_ms, cutoff_ms, bytes_max);
-            let first = self.run_blocking("previewing retention", find).await.ok()?;
+            let first = run_blocking(&self.tasks, "previewing retention", find).await.ok()?;
             let (start, end) = (status.log_start_offset, status.high_watermark);
             let records_deleted = first.min(end).saturating_sub(start);
             Some(RetentionPreview { group_id, records: end.saturating_sub(start), records_deleted })

@@ -7,14 +7,14 @@ use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::v1::topic_service_plan_request::Change;
 use highwater_proto::{internal, v1};
 
+use super::TopicService;
 use super::creation::split;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::{self, Node, TopicView, topic_config};
 use crate::error::{Argument, BrokerError};
-use crate::service::cluster::visible::count;
 use crate::service::partitions::describe::DescribeFor;
-use crate::service::{NodeId, Service, is_internal, reject_internal_topic, replication_factor};
+use crate::service::{NodeId, count, is_internal, reject_internal_topic, replication_factor};
 
 /// Returns a topic's entry in a topic list.
 pub(crate) fn summary(topic: &TopicView) -> v1::TopicSummary {
@@ -29,7 +29,7 @@ pub(crate) fn summary(topic: &TopicView) -> v1::TopicSummary {
 
 /// An authorized update of a topic that has not been applied yet.
 pub(crate) struct TopicUpdate<'a> {
-    service: &'a Service,
+    service: &'a TopicService,
     principal: &'a Principal,
     node: Node,
     request: v1::TopicServiceUpdateRequest,
@@ -48,7 +48,7 @@ pub(crate) struct UpdatePlan {
 impl TopicUpdate<'_> {
     /// The topic's current number of partitions, and its replication factor.
     pub(crate) fn size(&self) -> Result<(usize, u32), BrokerError> {
-        let topic = self.service.known_topic(&self.request.name)?;
+        let topic = self.service.partitions.known_topic(&self.request.name)?;
         Ok((topic.partitions.len(), replication_factor(&topic)))
     }
 
@@ -61,7 +61,8 @@ impl TopicUpdate<'_> {
         planned.partitions = planned.partitions.max(request.partitions);
         planned.config = topic_config::changed(&topic.config, &request.set, &request.unset);
         let deletion = service.preview_deletion(principal, &topic, &planned.config).await;
-        let current = service.may_see_config(principal, &topic.name).then(|| summary(&topic));
+        let current =
+            service.authorizer.may_see_config(principal, &topic.name).then(|| summary(&topic));
         if current.is_none() {
             planned.config = request.set;
         }
@@ -81,18 +82,18 @@ impl TopicUpdate<'_> {
     }
 }
 
-impl Service {
+impl TopicService {
     /// The topics that `principal` may see, by name.
-    pub(crate) fn list_topics(
+    pub(crate) fn list(
         &self,
         principal: &Principal,
         include_internal: bool,
     ) -> Result<Vec<v1::TopicSummary>, BrokerError> {
-        let cluster = self.current_cluster(principal)?;
+        let cluster = self.cluster.current_cluster(principal)?;
         let topics = cluster.topics().filter(|it| include_internal || !is_internal(&it.name));
         let summaries = topics.map(|topic| {
             let mut summary = summary(topic);
-            if !self.may_see_config(principal, &topic.name) {
+            if !self.authorizer.may_see_config(principal, &topic.name) {
                 summary.config.clear();
             }
             summary
@@ -101,7 +102,7 @@ impl Service {
     }
 
     /// Requires ALTER on the topic to add partitions, and ALTER_CONFIGS for anything else.
-    pub(crate) async fn begin_topic_update<'a>(
+    pub(crate) async fn begin_update<'a>(
         &'a self,
         principal: &'a Principal,
         request: v1::TopicServiceUpdateRequest,
@@ -112,21 +113,22 @@ impl Service {
             (true, false) => &[Operation::ALTER],
             (false, _) => &[Operation::ALTER_CONFIGS],
         };
-        let node = self.authorize_on_topic(principal, operations, &request.name).await?;
+        let node = self.authorizer.authorize_on_topic(principal, operations, &request.name).await?;
         Ok(TopicUpdate { service: self, principal, node, request })
     }
 
-    pub(crate) async fn update_topic(
+    pub(crate) async fn update(
         &self,
         principal: &Principal,
         request: v1::TopicServiceUpdateRequest,
     ) -> Result<v1::Topic, BrokerError> {
         let name = request.name.clone();
-        self.begin_topic_update(principal, request).await?.apply().await?;
+        self.begin_update(principal, request).await?.apply().await?;
         let topic = self.node.topic(&name, "")?;
-        let mut described = self.describe_permitted(principal, &topic, DescribeFor::Health).await;
+        let mut described =
+            self.partitions.describe_permitted(principal, &topic, DescribeFor::Health).await;
         // ALTER_CONFIGS does not imply DESCRIBE.
-        if !self.may_see(principal, Resource::Topic(&name)) {
+        if !self.authorizer.may_see(principal, Resource::Topic(&name)) {
             described.partitions.clear();
         }
         Ok(described)
@@ -134,7 +136,7 @@ impl Service {
 
     /// Validates a change, and returns the resulting topic and the records that it would delete.
     /// Requires the same permission as the change.
-    pub(crate) async fn plan_topic(
+    pub(crate) async fn plan(
         &self,
         principal: &Principal,
         change: Change,
@@ -142,11 +144,11 @@ impl Service {
         match change {
             Change::Create(request) => {
                 let (name, topic) = split(request);
-                let planned = self.begin_topic_creation(principal, &name).await?.plan(topic)?;
+                let planned = self.begin_creation(principal, &name).await?.plan(topic)?;
                 Ok((planned, Deletion::default()))
             }
             Change::Update(request) => {
-                let plan = self.begin_topic_update(principal, request).await?.plan().await?;
+                let plan = self.begin_update(principal, request).await?.plan().await?;
                 Ok((plan.planned, plan.deletion))
             }
         }
@@ -195,7 +197,7 @@ impl Service {
         if partitions > 0 {
             node.add_assigned_partitions(&name, partitions, assignment).await?;
         }
-        self.audit_change(principal, Resource::Topic(&name).to_string(), change);
+        self.authorizer.audit_change(principal, Resource::Topic(&name).to_string(), change);
         self.retain_letters_of_topic(principal, &before).await;
         Ok(())
     }

@@ -3,14 +3,13 @@
 
 use highwater_proto::v1;
 
+use super::TransactionService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::GroupId;
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::replica::{Outcome, ProducerDescription, ProducerEpoch};
-use crate::service::{
-    AFTER_TRANSACTION_COMMIT, FaultPoint, NodeId, NodeView, Service, is_internal,
-};
+use crate::service::{AFTER_TRANSACTION_COMMIT, FaultPoint, NodeId, NodeView, is_internal};
 use crate::transactions::machine::{Request, Response};
 use crate::transactions::{Protocol, unexpected};
 
@@ -23,17 +22,22 @@ pub(crate) enum AddPartitionsError {
     Partitions(Vec<Option<BrokerError>>),
 }
 
-impl Service {
-    pub(crate) async fn find_transaction_coordinator(
+impl TransactionService {
+    pub(crate) async fn find_coordinator(
         &self,
         principal: &Principal,
         name: &str,
     ) -> Result<(NodeId, Option<NodeView>), BrokerError> {
         // DESCRIBE suffices, but this is a producer's first request: suggest what it needs next.
         let resource = Resource::Transaction(name);
-        self.authorize_operation(principal, Operation::DESCRIBE, resource, Right::Publish)?;
+        self.authorizer.authorize_operation(
+            principal,
+            Operation::DESCRIBE,
+            resource,
+            Right::Publish,
+        )?;
         let coordinator = self.transactions.find(name).await?;
-        Ok((coordinator, self.node_view(coordinator)))
+        Ok((coordinator, self.cluster.node_view(coordinator)))
     }
 
     /// Takes over a transactional ID, or gives its `current` producer a new epoch.
@@ -54,7 +58,7 @@ impl Service {
     }
 
     /// Adds all of the partitions to a transaction, or none.
-    pub(crate) async fn add_partitions_to_transaction(
+    pub(crate) async fn add_partitions(
         &self,
         principal: &Principal,
         name: &str,
@@ -81,7 +85,7 @@ impl Service {
         topic: &str,
         partition: u32,
     ) -> Result<GroupId, BrokerError> {
-        self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
+        self.authorizer.authorize(principal, Right::Publish, Resource::Topic(topic))?;
         if is_internal(topic) {
             let why = format!("topic '{topic}' is internal and read-only");
             return Err(BrokerError::NotAllowed { why });
@@ -97,7 +101,7 @@ impl Service {
 
     /// Adds the partition that stores a group's offsets to a transaction. The outer error concerns
     /// the transaction, and the inner one the group.
-    pub(crate) async fn add_offsets_to_transaction(
+    pub(crate) async fn add_offsets(
         &self,
         principal: &Principal,
         name: &str,
@@ -105,7 +109,9 @@ impl Service {
         group: &str,
     ) -> Result<Result<(), BrokerError>, BrokerError> {
         self.authorize_transaction(principal, name)?;
-        if let Err(denied) = self.authorize(principal, Right::Consume, Resource::Group(group)) {
+        if let Err(denied) =
+            self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))
+        {
             return Ok(Err(denied));
         }
         match self.groups.offsets_partition(group).await {
@@ -125,13 +131,13 @@ impl Service {
     ) -> Result<ProducerEpoch, BrokerError> {
         self.authorize_transaction(principal, name)?;
         let is_commit = outcome == Outcome::Commit;
-        if is_commit && self.injected_abort()?.is_some() {
+        if is_commit && self.faults.injected_abort()?.is_some() {
             // The commit then fails as it does after a timeout.
             self.transactions.abort(name, Some(producer), None).await?;
         }
         let next = self.next_producer(name, Request::End { producer, outcome, protocol }).await?;
         if is_commit {
-            self.check_fault(FaultPoint::Commit, AFTER_TRANSACTION_COMMIT)?;
+            self.faults.check(FaultPoint::Commit, AFTER_TRANSACTION_COMMIT)?;
         }
         Ok(next)
     }
@@ -153,7 +159,7 @@ impl Service {
         principal: &Principal,
         name: &str,
     ) -> Result<v1::TransactionDescription, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Transaction(name))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Transaction(name))?;
         Ok(self.with_visible_partitions(principal, self.transactions.describe_here(name).await?))
     }
 
@@ -163,9 +169,9 @@ impl Service {
         principal: &Principal,
         filter: &v1::TransactionServiceListRequest,
     ) -> Result<Vec<v1::TransactionDescription>, BrokerError> {
-        self.check_authenticated(principal)?;
+        self.authorizer.check_authenticated(principal)?;
         let mut listed = self.transactions.list_here(filter).await?;
-        listed.retain(|it| self.may_see(principal, Resource::Transaction(&it.name)));
+        listed.retain(|it| self.authorizer.may_see(principal, Resource::Transaction(&it.name)));
         Ok(listed)
     }
 
@@ -177,13 +183,13 @@ impl Service {
         topic: &str,
         partition: u32,
     ) -> Result<Vec<ProducerDescription>, BrokerError> {
-        self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
         let (_, handle) = self.node.route_to_replica(topic, "", partition)?;
         handle.producers().await
     }
 
     /// Aborts the whole transaction that a producer has open in a partition that this node leads.
-    pub(crate) async fn abort_transaction_in_partition(
+    pub(crate) async fn abort_in_partition(
         &self,
         principal: &Principal,
         topic: &str,
@@ -191,11 +197,12 @@ impl Service {
         producer: ProducerEpoch,
     ) -> Result<(), BrokerError> {
         let cluster = Resource::Cluster;
-        let operation = match self.has_permission(principal, Operation::CLUSTER_ACTION, cluster) {
-            true => Operation::CLUSTER_ACTION,
-            false => Operation::ALTER,
-        };
-        self.authorize_admin(principal, operation, cluster).await?;
+        let operation =
+            match self.authorizer.has_permission(principal, Operation::CLUSTER_ACTION, cluster) {
+                true => Operation::CLUSTER_ACTION,
+                false => Operation::ALTER,
+            };
+        self.authorizer.authorize_admin(principal, operation, cluster).await?;
         let (_, handle) = self.node.route(topic, "", partition)?;
         // A new leader may not know yet that the transaction's first batch is committed.
         handle.end_offset().await?;

@@ -1,6 +1,49 @@
 //! Transactions for native and Kafka clients.
 
 pub(super) mod kafka;
-pub(super) mod native;
+mod native;
 pub(super) mod offsets;
 mod open;
+
+use std::sync::Arc;
+
+use super::authorizer::Authorizer;
+use super::cluster::ClusterService;
+use super::fault_hook::Faults;
+use super::offsets::OffsetService;
+use super::wiring::Shared;
+use crate::cluster::Node;
+use crate::cluster::peer::PeerCalls;
+use crate::groups::Groups;
+use crate::transactions::Transactions;
+
+/// Authorizes transactional requests, and passes them to their coordinators.
+pub(crate) struct TransactionService {
+    node: Node,
+    calls: Arc<dyn PeerCalls>,
+    groups: Groups,
+    transactions: Transactions,
+    faults: Faults,
+    authorizer: Arc<Authorizer>,
+    cluster: Arc<ClusterService>,
+    offsets: Arc<OffsetService>,
+}
+
+impl TransactionService {
+    pub(super) fn new(
+        shared: &Shared,
+        cluster: &Arc<ClusterService>,
+        offsets: &Arc<OffsetService>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: shared.node.clone(),
+            calls: Arc::clone(&shared.calls),
+            groups: shared.groups.clone(),
+            transactions: shared.transactions.clone(),
+            faults: shared.faults.clone(),
+            authorizer: Arc::clone(&shared.authorizer),
+            cluster: Arc::clone(cluster),
+            offsets: Arc::clone(offsets),
+        })
+    }
+}

@@ -7,26 +7,24 @@ use std::time::Duration;
 
 use highwater_proto::v1;
 
+use super::TransactionService;
 use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right};
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::replica::{Outcome, ProducerEpoch};
 use crate::service::authorizer::audit_queue::AuditEvent;
-use crate::service::{AFTER_TRANSACTION_COMMIT, CallError, FaultPoint, Service};
+use crate::service::produce::append::TransactionPermit;
+use crate::service::{AFTER_TRANSACTION_COMMIT, CallError, FaultPoint};
 use crate::transactions::{Enlist, PAGE_MAX, TransactionalWrite, Viewer, required_producer};
 
-/// The permission to publish batches in a transaction. Their topics are authorized separately.
-#[derive(Clone, Debug)]
-pub(crate) struct TransactionPermit(pub(in crate::service) TransactionalWrite);
-
-impl Service {
+impl TransactionService {
     /// Fails unless `principal` may use the transactional ID, and the cluster supports it.
     pub(crate) fn authorize_transaction(
         &self,
         principal: &Principal,
         name: &str,
     ) -> Result<(), BrokerError> {
-        self.authorize(principal, Right::Publish, Resource::Transaction(name))?;
+        self.authorizer.authorize(principal, Right::Publish, Resource::Transaction(name))?;
         self.transactions.check_usable(name)
     }
 
@@ -41,7 +39,7 @@ impl Service {
         Ok(TransactionPermit(TransactionalWrite { name, enlist }))
     }
 
-    pub(crate) async fn begin_transaction(
+    pub(crate) async fn begin(
         &self,
         principal: &Principal,
         request: v1::TransactionServiceBeginRequest,
@@ -58,7 +56,7 @@ impl Service {
     }
 
     /// Commits a transaction with its offsets, and waits for the markers.
-    pub(crate) async fn commit_transaction(
+    pub(crate) async fn commit(
         &self,
         principal: &Principal,
         request: v1::TransactionServiceCommitRequest,
@@ -67,7 +65,7 @@ impl Service {
         let name = &request.name;
         self.authorize_transaction(principal, name)?;
         let producer = required_producer(request.producer)?;
-        if let Some(error) = self.injected_abort()? {
+        if let Some(error) = self.faults.injected_abort()? {
             self.abort_unless_committed(name, producer, error.into()).await?;
         }
         for offsets in request.offsets {
@@ -81,7 +79,7 @@ impl Service {
             }
         }
         let next = self.transactions.within(timeout).end(name, producer, Outcome::Commit).await?;
-        self.check_fault(FaultPoint::Commit, AFTER_TRANSACTION_COMMIT)?;
+        self.faults.check(FaultPoint::Commit, AFTER_TRANSACTION_COMMIT)?;
         Ok(v1::TransactionServiceCommitResponse { producer: Some(next) })
     }
 
@@ -108,7 +106,7 @@ impl Service {
     }
 
     /// Aborts a transaction for its producer, or for an operator if the request names no producer.
-    pub(crate) async fn abort_transaction(
+    pub(crate) async fn abort(
         &self,
         principal: &Principal,
         request: v1::TransactionServiceAbortRequest,
@@ -125,11 +123,12 @@ impl Service {
             });
         }
         // WRITE suffices, because its holder could abort the transaction by taking over the name.
-        let operation = match self.has_permission(principal, Operation::WRITE, resource) {
+        let operation = match self.authorizer.has_permission(principal, Operation::WRITE, resource)
+        {
             true => Operation::WRITE,
             false => Operation::ALTER,
         };
-        self.authorize_admin(principal, operation, resource).await?;
+        self.authorizer.authorize_admin(principal, operation, resource).await?;
         // Unlike an abort, this does not create the coordinators' topic for a mistyped name.
         transactions.describe(name).await?;
         let was_open = transactions.abort(name, None, request.started_at_ms).await?;
@@ -145,13 +144,13 @@ impl Service {
         Ok(v1::TransactionServiceAbortResponse { producer: None, was_open })
     }
 
-    pub(crate) async fn describe_transaction(
+    pub(crate) async fn describe(
         &self,
         principal: &Principal,
         name: &str,
         timeout: Option<Duration>,
     ) -> Result<v1::TransactionDescription, BrokerError> {
-        self.authorize(principal, Right::See, Resource::Transaction(name))?;
+        self.authorizer.authorize(principal, Right::See, Resource::Transaction(name))?;
         let description = self.transactions.within(timeout).describe(name).await?;
         Ok(self.with_visible_partitions(principal, description))
     }
@@ -161,29 +160,32 @@ impl Service {
         principal: &Principal,
         mut description: v1::TransactionDescription,
     ) -> v1::TransactionDescription {
-        description.partitions.retain(|it| self.may_see(principal, Resource::Topic(&it.topic)));
+        description
+            .partitions
+            .retain(|it| self.authorizer.may_see(principal, Resource::Topic(&it.topic)));
         description
     }
 
-    pub(crate) async fn list_transactions(
+    pub(crate) async fn list(
         &self,
         principal: &Principal,
         request: v1::TransactionServiceListRequest,
         timeout: Option<Duration>,
     ) -> Result<v1::TransactionServiceListResponse, BrokerError> {
-        self.check_authenticated(principal)?;
+        self.authorizer.check_authenticated(principal)?;
         if request.producer_ids.len() > PAGE_MAX as usize {
             let why = format!("at most {PAGE_MAX} are allowed");
             return Err(BrokerError::InvalidArgument { field: "producer_ids".into(), why });
         }
-        let sees_everything = self.auth_state() != v1::AuthState::On
+        let sees_everything = self.authorizer.auth_state() != v1::AuthState::On
             || *principal.auth_method() == AuthMethod::AdminSocket;
         let viewer = match sees_everything {
             true => Viewer::default(),
             false => Viewer { principal: principal.qualified_name(), host: principal.host() },
         };
         let mut page = self.transactions.within(timeout).list(request, viewer).await?;
-        page.transactions.retain(|it| self.may_see(principal, Resource::Transaction(&it.name)));
+        page.transactions
+            .retain(|it| self.authorizer.may_see(principal, Resource::Transaction(&it.name)));
         Ok(page)
     }
 
@@ -203,10 +205,10 @@ impl Service {
         name: &str,
         change: String,
     ) {
-        if self.auth_state() != v1::AuthState::Open {
+        if self.authorizer.auth_state() != v1::AuthState::Open {
             let resource = Resource::Transaction(name);
             let event = AuditEvent::new(principal, operation, resource, None);
-            self.record_event(event.with_change(resource.to_string(), change));
+            self.authorizer.record_event(event.with_change(resource.to_string(), change));
         }
     }
 }

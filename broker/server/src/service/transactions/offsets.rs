@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 
 use highwater_proto::{internal, v1};
 
+use super::TransactionService;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::{
     MemberName, MemberOffset, NewOffset, OwnedPartition, TransactionId, VerifiedTransaction,
 };
 use crate::replica::ProducerEpoch;
+use crate::service::FaultPoint;
 use crate::service::error::CallError;
 use crate::service::offsets::kafka::{CommitError, CommitOutcome};
-use crate::service::{FaultPoint, Service};
 use crate::transactions::Enlist;
 
 /// The offsets that a Kafka producer adds to its transaction.
@@ -31,7 +32,7 @@ pub(crate) struct KafkaTransactionOffsets {
     pub(crate) offsets: Vec<NewOffset>,
 }
 
-impl Service {
+impl TransactionService {
     /// Adds a group's offsets to a native producer's transaction, all or none, wherever the group's
     /// coordinator is. Requires `consume` on the group and on every topic. The caller has
     /// authorized the transaction.
@@ -42,11 +43,11 @@ impl Service {
         producer: ProducerEpoch,
         offsets: v1::TransactionOffsets,
     ) -> Result<(), CallError> {
-        self.authorize(principal, Right::Consume, Resource::Group(&offsets.group))?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Group(&offsets.group))?;
         let partitions = offsets.offsets.iter().filter_map(|it| it.partition.as_ref());
         for topic in partitions.map(|it| it.topic.as_str()).collect::<BTreeSet<_>>() {
-            self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
-            self.check_fault(FaultPoint::Commit, topic)?;
+            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
+            self.faults.check(FaultPoint::Commit, topic)?;
         }
         if offsets.offsets.is_empty() {
             return Ok(());
@@ -58,7 +59,7 @@ impl Service {
         };
         let forwarded = request.clone();
         let stored =
-            self.at_coordinator(
+            self.offsets.at_coordinator(
                 async { Ok(self.commit_transaction_offsets_here(request).await?) },
                 |address| async move {
                     self.calls.forward_transaction_offsets(&address, forwarded).await
@@ -98,13 +99,13 @@ impl Service {
         let enlist = if request.adds_group { Enlist::Add } else { Enlist::VerifyOnly };
         let store = |offsets: Vec<NewOffset>| async move {
             for topic in offsets.iter().map(|it| it.topic.as_str()).collect::<BTreeSet<_>>() {
-                self.check_fault(FaultPoint::Commit, topic)?;
+                self.faults.check(FaultPoint::Commit, topic)?;
             }
             let verified = self.enlist_group(name, producer, group, enlist).await?;
             let (groups, member) = (&self.groups, member.clone());
             groups.commit_in_kafka_transaction(group, verified, member, *generation, offsets).await
         };
-        self.commit_permitted(principal, group, offsets, store).await
+        self.offsets.commit_permitted(principal, group, offsets, store).await
     }
 
     /// Has the transaction coordinator confirm that the group's partition of the offsets topic

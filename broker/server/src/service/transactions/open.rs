@@ -1,15 +1,17 @@
-//! Finds the transactions that have held readers back longest, for the console and health checks.
+//! Finds and names the transactions that hold readers back, for reports and health checks.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use highwater_proto::v1::{self, TransactionState};
 
+use super::TransactionService;
 use crate::access::{Principal, Resource};
 use crate::error::BrokerError;
-use crate::service::Service;
 use crate::service::authorizer::checks::shell_quote;
-use crate::transactions::{UNFINISHED_STATES, Viewer};
+use crate::service::partitions::backlog::RESPONSE_TIMEOUT;
+use crate::transactions::{PAGE_MAX, UNFINISHED_STATES, Viewer};
 
 /// A health check reports a transaction that has been open for the default timeout or longer.
 const LONG_OPEN_MS: u64 = highwater_proto::transaction::TIMEOUT_MS_DEFAULT as u64;
@@ -18,16 +20,16 @@ const REPORTED_MAX: usize = 10;
 /// How long a health check waits for the coordinators.
 const HEALTH_WAIT_MAX: Duration = Duration::from_secs(1);
 
-impl Service {
+impl TransactionService {
     /// Returns the `count` oldest open transactions whose name begins with `prefix`, oldest first.
-    pub(crate) async fn oldest_transactions(
+    pub(crate) async fn oldest(
         &self,
         principal: &Principal,
         prefix: &str,
         count: usize,
     ) -> Result<Vec<v1::TransactionDescription>, BrokerError> {
         let mut search = OldestSearch::new(prefix, count);
-        while search.add(self.list_transactions(principal, search.request.clone(), None).await?) {}
+        while search.add(self.list(principal, search.request.clone(), None).await?) {}
         Ok(search.found)
     }
 
@@ -54,7 +56,38 @@ impl Service {
         principal: &Principal,
         transaction: &v1::TransactionDescription,
     ) -> String {
-        notice(transaction, self.may_see(principal, Resource::Transaction(&transaction.name)))
+        notice(
+            transaction,
+            self.authorizer.may_see(principal, Resource::Transaction(&transaction.name)),
+        )
+    }
+
+    /// Fills in the names of the transactions that `principal` may see.
+    pub(in crate::service) async fn name_transactions(
+        &self,
+        principal: &Principal,
+        blocking: Vec<&mut v1::BlockingTransaction>,
+    ) {
+        let producer_ids: BTreeSet<i64> = blocking.iter().map(|it| it.producer_id).collect();
+        if producer_ids.is_empty() {
+            return;
+        }
+        let request = v1::TransactionServiceListRequest {
+            producer_ids: producer_ids.into_iter().take(PAGE_MAX as usize).collect(),
+            states: UNFINISHED_STATES.map(i32::from).into(),
+            ..Default::default()
+        };
+        let listing = self.list(principal, request, None);
+        // The producer ID still identifies a transaction if a coordinator does not respond.
+        let Ok(Ok(listed)) = tokio::time::timeout(RESPONSE_TIMEOUT, listing).await else { return };
+        let names: HashMap<i64, String> = listed
+            .transactions
+            .into_iter()
+            .filter_map(|it| Some((it.producer?.id, it.name)))
+            .collect();
+        for transaction in blocking {
+            transaction.name = names.get(&transaction.producer_id).cloned().unwrap_or_default();
+        }
     }
 }
 

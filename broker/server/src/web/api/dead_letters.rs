@@ -66,7 +66,7 @@ pub(super) async fn list(
         ..Default::default()
     };
     let page =
-        web.service.process_dead_letters(&caller.principal, &caller.in_flight, request).await?;
+        web.service.dead_letters().process(&caller.principal, &caller.in_flight, request).await?;
     let view = |it: &v1::DeadLetter| {
         json!({
             "partition": it.partition,
@@ -122,7 +122,7 @@ pub(super) async fn change(
         cursor: from.unwrap_or_default(),
     };
     let step =
-        web.service.process_dead_letters(&caller.principal, &caller.in_flight, request).await?;
+        web.service.dead_letters().process(&caller.principal, &caller.in_flight, request).await?;
     Ok(Json(json!({
         "reopened": step.reopened,
         "republished": step.republished,

@@ -167,10 +167,10 @@ pub(super) async fn list(
 ) -> Result<Response, HttpError> {
     let parameters = Parameters::read(query(&uri), &LIST_PARAMETERS)?;
     let selection = Selection::read(&parameters)?;
-    let listed = web.service.list_groups(&caller.principal).await?;
+    let listed = web.service.groups().list(&caller.principal).await?;
     let (listings, next) = selection.page(listed.items, |listing| &listing.group);
     let names = listings.iter().map(|listing| listing.group.clone()).collect();
-    let reports = web.service.group_reports(&caller.principal, names).await?;
+    let reports = web.service.groups().reports(&caller.principal, names).await?;
     let by_name: HashMap<&str, &GroupReport> =
         reports.items.iter().map(|report| (report.group.as_str(), report)).collect();
     let groups = listings.iter().map(|listing| SummaryView {
@@ -193,7 +193,7 @@ pub(super) async fn describe(
     uri: Uri,
 ) -> Result<Response, HttpError> {
     Parameters::read(query(&uri), &[])?;
-    let report = web.service.group_report(&caller.principal, &group).await?;
+    let report = web.service.groups().report(&caller.principal, &group).await?;
     let view = GroupView {
         group: &report.group,
         state: state_name(report.state),

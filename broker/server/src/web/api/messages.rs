@@ -120,14 +120,14 @@ pub(super) async fn receive(
         worker: parameters.text("worker").unwrap_or_default().to_owned(),
         ..Default::default()
     };
-    let (received, memory) = web.service.receive_messages(&caller.principal, request).await?;
+    let (received, memory) = web.service.queues().receive(&caller.principal, request).await?;
     let v1::QueueServiceReceiveResponse { topic, messages, lock_ms, .. } = received;
     let (mut deliveries, mut records): (Vec<_>, VecDeque<_>) = messages
         .into_iter()
         .filter_map(|it| Some(((it.receipt?, it.delivery_count), it.record?)))
         .unzip();
-    let chunk = web
-        .service
+    let schemas = web.service.schemas();
+    let chunk = schemas
         .decode_chunk(&caller.principal, &decoder, &topic, &mut records, DECODED_BYTES_MAX)
         .await;
     let unsent = deliveries.split_off(chunk.as_ref().map_or(0, |chunk| chunk.records.len()));
@@ -159,7 +159,7 @@ async fn release(web: &Web, caller: &Caller, queue: String, receipts: Vec<v1::Qu
     let settlements = vec![v1::Settlement { action, receipts, ..Default::default() }];
     let request = v1::QueueServiceAcknowledgeRequest { queue, queue_id: 0, settlements };
     // If this fails, the messages are delivered again when their locks expire.
-    let _ = web.service.acknowledge_messages(&caller.principal, request).await;
+    let _ = web.service.queues().acknowledge(&caller.principal, request).await;
 }
 
 /// A receipt of a request, and what to do with it.
@@ -252,7 +252,7 @@ pub(super) async fn acknowledge(
     let settlements = parsed.iter().flatten().filter(|it| seen.insert(it.receipts[0]));
     let settlements = settlements.cloned().collect();
     let request = v1::QueueServiceAcknowledgeRequest { queue, queue_id: 0, settlements };
-    let failures = web.service.acknowledge_messages(&caller.principal, request).await?;
+    let failures = web.service.queues().acknowledge(&caller.principal, request).await?;
     let failures: Vec<(Vec<v1::QueueReceipt>, HttpError)> =
         failures.into_iter().map(|failure| (failure.receipts, failure.error.into())).collect();
     let mut errors: HashMap<v1::QueueReceipt, &HttpError> = HashMap::new();

@@ -40,7 +40,8 @@ pub(super) async fn publish(
 ) -> Result<Response, HttpError> {
     let (mut head, body) = request.into_parts();
     let body = EncodedBody::new(&head.headers, body)?;
-    let permit = web.service.begin_publish(&caller.principal, &topic, body.bytes()).await?;
+    let permit =
+        web.service.produce().begin_publish(&caller.principal, &topic, body.bytes()).await?;
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
     let partition = parameters.number("partition")?;
     let warning = conditions::remove_unsupported_key(&mut head.headers, &permit);
@@ -78,7 +79,7 @@ pub(super) async fn publish_batch(
     let (mut head, body) = request.into_parts();
     let body = EncodedBody::new(&head.headers, body)?;
     // The quota is charged for the records, whose size does not follow from the body's.
-    let permit = web.service.begin_publish(&caller.principal, &topic, None).await?;
+    let permit = web.service.produce().begin_publish(&caller.principal, &topic, None).await?;
     let parameters = Parameters::read(query(&head.uri), &BATCH_PARAMETERS)?;
     let default_partition = parameters.number("partition")?;
     let warning = conditions::remove_unsupported_key(&mut head.headers, &permit);

@@ -139,7 +139,7 @@ pub(super) async fn list(
         count_max: u32::try_from(page_size(&parameters)?).unwrap_or(u32::MAX),
         with_counts: false,
     };
-    let page = web.service.list_queues(&caller.principal, request).await?;
+    let page = web.service.queues().list(&caller.principal, request).await?;
     let queues: Vec<DefinitionView> = page.queues.into_iter().map(|it| it.queue.into()).collect();
     let next = queues.last().filter(|_| page.has_more).map(|last| last.name.clone());
     Ok(Json(QueueListView { queues, next }).into_response())
@@ -153,7 +153,7 @@ pub(super) async fn describe(
 ) -> Result<Response, HttpError> {
     Parameters::read(query(&uri), &[])?;
     let request = v1::QueueServiceGetRequest { name, ..Default::default() };
-    let described = web.service.get_queue(&caller.principal, request).await?;
+    let described = web.service.queues().get(&caller.principal, request).await?;
     let worker = |v1::QueueWorker { name, in_flight }| WorkerView { name, in_flight };
     let view = QueueView {
         definition: described.queue.into(),
@@ -182,7 +182,7 @@ pub(super) async fn stuck(
         count_max: u32::try_from(page_size(&parameters)?).unwrap_or(u32::MAX),
         ..Default::default()
     };
-    let page = web.service.list_stuck_messages(&caller.principal, request).await?;
+    let page = web.service.queues().list_stuck(&caller.principal, request).await?;
     let view = |it: &v1::UnfinishedMessage| {
         json!({
             "partition": it.partition,
@@ -224,7 +224,7 @@ pub(super) async fn create(
         }),
         ..Default::default()
     };
-    let queue = web.service.create_queue(&caller.principal, request).await?.queue;
+    let queue = web.service.queues().create(&caller.principal, request).await?.queue;
     let location = format!("{}{QUEUES_PATH}/{name}", forwarded::prefix(&head.headers));
     let headers = [(header::LOCATION, location)];
     Ok((StatusCode::CREATED, headers, Json(DefinitionView::from(queue))).into_response())
@@ -242,7 +242,7 @@ pub(super) async fn change(
     let body: ChangeRequest = web.read_json(&head.headers, body).await?;
     let (set, unset) = (settings(&body.settings)?, null_keys(&body.settings));
     let request = v1::QueueServiceUpdateRequest { name, set, unset, validate_only: false };
-    let queue = web.service.update_queue(&caller.principal, request).await?.queue;
+    let queue = web.service.queues().update(&caller.principal, request).await?.queue;
     Ok(Json(DefinitionView::from(queue)).into_response())
 }
 
@@ -255,6 +255,6 @@ pub(super) async fn delete(
     web.check_writable()?;
     Parameters::read(query(&uri), &[])?;
     let request = v1::QueueServiceDeleteRequest { name, queue_id: 0 };
-    web.service.delete_queue(&caller.principal, request).await?;
+    web.service.queues().delete(&caller.principal, request).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -141,7 +141,7 @@ pub(super) async fn commit(
     let commit_request: CommitRequest = web.read_json(&head.headers, body).await?;
     let cursor = positions::parse_cursor(&topic, &commit_request.next);
     let cursor = cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"))?;
-    web.service.commit_cursor(&caller.principal, &commit_request.group, &cursor).await?;
+    web.service.offsets().commit_cursor(&caller.principal, &commit_request.group, &cursor).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -166,13 +166,16 @@ impl Web {
         let give_up_at = service.clock.monotonic() + wait;
         loop {
             let page = service
+                .cursors()
                 .page(principal, &cursor, ScanDirection::Forward, bounds, decoder, &matches)
                 .await?;
             bounds.scanned_max = bounds.scanned_max.saturating_sub(page.scanned);
             let left = give_up_at.saturating_sub(service.clock.monotonic());
             let is_empty = page.records.is_empty() && page.lost.is_empty();
             let may_wait = is_empty && bounds.scanned_max > 0 && !left.is_zero();
-            if !may_wait || !service.wait_for_records(principal, &page.cursor, left).await? {
+            if !may_wait
+                || !service.cursors().wait_for_records(principal, &page.cursor, left).await?
+            {
                 return Ok(page);
             }
             cursor = page.cursor;
@@ -200,11 +203,14 @@ impl Web {
         match (start_position, group) {
             (StartPosition::At(position), Some(group)) => Ok(self
                 .service
+                .offsets()
                 .cursor_of_group(&caller.principal, group, topic, partition, position)
                 .await?),
-            (StartPosition::At(position), None) => {
-                Ok(self.service.cursor(&caller.principal, topic, partition, position).await?)
-            }
+            (StartPosition::At(position), None) => Ok(self
+                .service
+                .cursors()
+                .open(&caller.principal, topic, partition, position)
+                .await?),
             (StartPosition::Cursor(cursor), _)
                 if partition.is_none_or(|it| cursor.next.keys().eq([&it])) =>
             {

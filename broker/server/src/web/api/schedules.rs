@@ -183,7 +183,7 @@ pub(super) async fn list(
         include_records: false,
     };
     let user = parameters.text("user");
-    let page = web.service.list_schedules(&caller.principal, request, user, None).await?;
+    let page = web.service.schedules().list(&caller.principal, request, user, None).await?;
     let schedules = page.schedules.into_iter().map(ScheduleView::from).collect();
     let next = Some(page.next_page_token).filter(|token| !token.is_empty());
     Ok(Json(ScheduleListView { schedules, next }).into_response())
@@ -197,6 +197,6 @@ pub(super) async fn cancel(
 ) -> Result<Response, HttpError> {
     Parameters::read(query(&uri), &[])?;
     let request = v1::ScheduleServiceCancelRequest { id, ..Default::default() };
-    let cancelled = web.service.cancel_schedule(&caller.principal, request, None).await?;
+    let cancelled = web.service.schedules().cancel(&caller.principal, request, None).await?;
     Ok(Json(ScheduleView::from(cancelled)).into_response())
 }

@@ -138,7 +138,7 @@ pub(super) async fn list(
 ) -> Result<Response, HttpError> {
     let parameters = Parameters::read(query(&uri), &LIST_PARAMETERS)?;
     let selection = Selection::read(&parameters)?;
-    let topics = web.service.list_topics(&caller.principal, parameters.boolean("internal")?)?;
+    let topics = web.service.topics().list(&caller.principal, parameters.boolean("internal")?)?;
     let (topics, next) = selection.page(topics, |topic| &topic.name);
     let topics = topics.into_iter().map(SummaryView::from).collect();
     Ok(Json(TopicListView { topics, next }).into_response())
@@ -151,7 +151,7 @@ pub(super) async fn describe(
     uri: Uri,
 ) -> Result<Response, HttpError> {
     Parameters::read(query(&uri), &[])?;
-    let topic = web.service.get_topic(&caller.principal, &name).await?;
+    let topic = web.service.partitions().get_topic(&caller.principal, &name).await?;
     Ok(Json(TopicView::from(topic)).into_response())
 }
 
@@ -172,7 +172,7 @@ pub(super) async fn create(
         replication_factor: replication_factor.map_or(0, NonZeroU32::get),
         config: settings(&config)?,
     };
-    let topic = web.service.create_topic(&caller.principal, request).await?;
+    let topic = web.service.topics().create(&caller.principal, request).await?;
     let location = format!("{}{TOPICS_PATH}/{}", forwarded::prefix(&head.headers), topic.name);
     let headers = [(header::LOCATION, location)];
     Ok((StatusCode::CREATED, headers, Json(TopicView::from(topic))).into_response())
@@ -206,10 +206,10 @@ pub(super) async fn change(
             unset: null_keys(&config),
             partitions: partitions.map_or(0, NonZeroU32::get),
         };
-        let update = service.begin_topic_update(principal, request).await?;
+        let update = service.topics().begin_update(principal, request).await?;
         if let Some(request) = replication.clone() {
             let request = v1::SetReplicationFactorRequest { validate_only: true, ..request };
-            service.set_replication_factor(principal, request).await?;
+            service.cluster().set_replication_factor(principal, request).await?;
         }
         if !may_delete_records {
             check_keeps_records(&update.plan().await?.deletion)?;
@@ -217,21 +217,21 @@ pub(super) async fn change(
         if let Some(partitions) = partitions
             && partitions.get() as usize > update.size()?.0
         {
-            warnings = service.growth_warnings(principal, &name);
+            warnings = service.queues().growth_warnings(principal, &name);
         }
         update.apply().await?;
     }
     if let Some(request) = replication {
-        service.set_replication_factor(principal, request).await.map_err(|error| {
+        service.cluster().set_replication_factor(principal, request).await.map_err(|error| {
             let error = HttpError::from(error);
             if has_update { error.after("only replication_factor was not changed") } else { error }
         })?;
     }
     // The permission to change a topic does not imply the permission to see it.
-    if service.visible_topic(principal, &name).is_none() {
+    if service.partitions().visible_topic(principal, &name).is_none() {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let topic = service.get_topic(principal, &name).await?.into();
+    let topic = service.partitions().get_topic(principal, &name).await?.into();
     Ok(Json(ChangedTopicView { topic, warnings }).into_response())
 }
 
@@ -243,7 +243,7 @@ pub(super) async fn delete(
 ) -> Result<StatusCode, HttpError> {
     web.check_writable()?;
     Parameters::read(query(&uri), &[])?;
-    web.service.delete_topic(&caller.principal, &name).await?;
+    web.service.topics().delete(&caller.principal, &name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

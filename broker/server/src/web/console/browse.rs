@@ -76,7 +76,9 @@ pub(super) async fn show(
     let returned = dead_letters::look_up(web, caller, &topic.name).await;
     let returned = returned.as_ref();
     let counts = match returned {
-        Some(it) => web.service.count_letters(&caller.principal, it, &topic.partitions).await,
+        Some(it) => {
+            web.service.dead_letters().count_letters(&caller.principal, it, &topic.partitions).await
+        }
         None => None,
     };
     // The page must not fail with a read, because the user needs it to diagnose the outage.

@@ -30,7 +30,7 @@ pub(super) async fn show(
 ) -> PageResult {
     let parameters = Parameters::read(query(request.uri()), &["q", "page"])?;
     let filter = parameters.non_empty("q").unwrap_or_default().to_lowercase();
-    let statistics = web.service.statistics(&caller.principal).await;
+    let statistics = web.service.monitoring().statistics(&caller.principal).await;
     let is_match = |it: &&ClientStatistics| {
         let texts = [&it.client_id, &it.user, &it.host, &it.protocol];
         filter.is_empty() || texts.iter().any(|text| text.to_lowercase().contains(&filter))

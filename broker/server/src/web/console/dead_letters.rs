@@ -72,7 +72,7 @@ impl Origin {
 
     /// Whether a queue wrote this letter of `topic`. `group` is then the queue's name.
     pub(super) fn is_queue(&self, web: &Web, caller: &Caller, topic: &str) -> bool {
-        web.service.is_letter_of_queue(&caller.principal, topic, &self.group, &self.topic)
+        web.service.queues().is_letter_of_queue(&caller.principal, topic, &self.group, &self.topic)
     }
 
     /// Whether publishing a copy is the way to return this letter of `topic`. For a queue it is not:
@@ -123,13 +123,14 @@ pub(super) async fn look_up(web: &Web, caller: &Caller, topic: &str) -> Option<R
     if !is_topic(topic) {
         return None;
     }
-    let returned = web.service.returned_letters(&caller.principal, topic);
+    let returned = web.service.dead_letters().returned_letters(&caller.principal, topic);
     tokio::time::timeout(LOOKUP_TIMEOUT, returned).await.ok()?.ok()
 }
 
 /// Returns the queues that write their dead letters to `topic`.
 pub(super) fn queues_of(web: &Web, caller: &Caller, topic: &str) -> Vec<String> {
-    let queues = web.service.dead_letter_queues(&caller.principal, &BTreeSet::from([topic]));
+    let queues =
+        web.service.queues().dead_letter_queues(&caller.principal, &BTreeSet::from([topic]));
     queues.into_values().next().unwrap_or_default()
 }
 
@@ -205,8 +206,11 @@ pub(super) async fn process(
     let ends_at = web.service.clock.monotonic() + PROCESS_TIME_MAX;
     let mut total = v1::DeadLetterServiceProcessResponse::default();
     loop {
-        let step =
-            web.service.process_dead_letters(&caller.principal, &caller.in_flight, request.clone());
+        let step = web.service.dead_letters().process(
+            &caller.principal,
+            &caller.in_flight,
+            request.clone(),
+        );
         let step = step.await.map_err(|error| {
             match total.reopened + total.republished + total.dismissed {
                 0 => HttpError::from(error),
@@ -242,7 +246,8 @@ pub(super) async fn waiting(
         recent.retain(|_, (_, taken_at)| now < *taken_at + COUNT_AGE_MAX);
         outdated.retain(|it| topics.len() <= UNCACHED_TOPICS_MAX || !recent.contains_key(&it.id));
     }
-    let counted = web.service.count_waiting_letters(&caller.principal, &outdated).await;
+    let counted =
+        web.service.dead_letters().count_waiting_letters(&caller.principal, &outdated).await;
     let mut recent = web.waiting_counts.0.lock();
     recent.extend(counted.into_iter().map(|(id, count)| (id, (count, now))));
     let counts = topics.iter().map(|it| (it, recent.get(&it.id).and_then(|(count, _)| *count)));

@@ -77,7 +77,7 @@ async fn resolve(page: &TopicPage<'_>, fields: &Parameters) -> Result<Cuts, Http
         false => {
             let time =
                 positions::at_time(typed_time::read(fields, "before", service.clock.wall_ms())?);
-            service.cursor(&page.caller.principal, page.name(), only, time).await?.next
+            service.cursors().open(&page.caller.principal, page.name(), only, time).await?.next
         }
     };
     let mut cuts = Cuts::new();
@@ -107,7 +107,8 @@ async fn ask(page: &TopicPage<'_>, fields: &Parameters) -> Result<Response, Http
     let lost = count(cuts.iter().map(|(partition, cut)| cut - start(*partition)).sum(), "event");
     let offsets = format_offsets(cuts.clone());
     let unread = unread_by_groups(page, &cuts).await;
-    let affected = page.web.service.trim_warnings(&page.caller.principal, topic, &cuts).await;
+    let affected =
+        page.web.service.queues().trim_warnings(&page.caller.principal, topic, &cuts).await;
     let content = html! {
         (confirm(&Confirmation {
             effect: html! {
@@ -149,7 +150,7 @@ async fn apply(
     let requests: Vec<_> = requests.collect();
     let (service, principal) = (&page.web.service, &page.caller.principal);
     let trims = stream::iter(requests)
-        .map(|request| async move { service.trim(principal, &request).await.map(drop) });
+        .map(|request| async move { service.topics().trim(principal, &request).await.map(drop) });
     trims.buffer_unordered(CONCURRENCY).try_collect::<()>().boxed().await?;
     Ok(redirect(&format!("{}?done=trimmed", Tab::PARTITIONS.path(page.name()))))
 }
@@ -161,7 +162,7 @@ fn is_compacted(page: &TopicPage<'_>) -> bool {
 /// Renders how many of the events before `cuts` each group has not consumed.
 async fn unread_by_groups(page: &TopicPage<'_>, cuts: &Cuts) -> Markup {
     let reports =
-        page.web.service.group_reports_of_topic(&page.caller.principal, page.name()).await;
+        page.web.service.groups().reports_of_topic(&page.caller.principal, page.name()).await;
     let (groups, is_complete) = match reports {
         Ok(GatheredResults { items, failures }) => (items, failures.is_empty()),
         Err(_) => (Vec::new(), false),
@@ -200,7 +201,7 @@ async fn impact_on_schedules(page: &TopicPage<'_>) -> Option<Impact<'static>> {
         ..Default::default()
     };
     let (service, principal) = (&page.web.service, &page.caller.principal);
-    match service.list_schedules(principal, request, None, Some(SCHEDULES_TIMEOUT)).await {
+    match service.schedules().list(principal, request, None, Some(SCHEDULES_TIMEOUT)).await {
         Ok(found) => Impact::on_schedules(found.schedules.len(), !found.next_page_token.is_empty()),
         Err(_) => Some(Impact::Unknown("schedules")),
     }
@@ -218,7 +219,7 @@ pub(super) async fn ask_to_delete(
         .iter()
         .filter_map(|it| Some((it.partition, offset_range(it)?.end)));
     let unread = unread_by_groups(&page, &ends.collect()).await;
-    let mut affected = web.service.deletion_warnings(&caller.principal, &topic).await;
+    let mut affected = web.service.queues().deletion_warnings(&caller.principal, &topic).await;
     affected.extend(impact_on_schedules(&page).await.map(|impact| impact.to_string()));
     let totals = page.totals();
     let content = html! {
@@ -252,7 +253,7 @@ pub(super) async fn delete(
     let Some(topic_id) = fields.non_empty(CONFIRMED) else {
         return Ok(redirect(&paths::topic(&topic, "/delete")));
     };
-    check_topic_id(topic_id, &web.service.topic_for(&caller.principal, &topic)?.id)?;
-    web.service.delete_topic(&caller.principal, &topic).await?;
+    check_topic_id(topic_id, &web.service.partitions().topic_for(&caller.principal, &topic)?.id)?;
+    web.service.topics().delete(&caller.principal, &topic).await?;
     Ok(redirect("/topics"))
 }

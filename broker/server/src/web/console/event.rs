@@ -48,7 +48,7 @@ async fn copy(
         let v1::FetchedRecord { timestamp_ms, key, value, headers, .. } = record;
         v1::Record { key, value, headers, timestamp_ms: Some(timestamp_ms) }
     });
-    let permit = web.service.begin_publish(&caller.principal, topic, Some(bytes)).await?;
+    let permit = web.service.produce().begin_publish(&caller.principal, topic, Some(bytes)).await?;
     let published = permit.publish(&caller.in_flight, Some(partition), records.collect()).await?;
     Ok(published.first().map_or(0, |(_, offset)| *offset))
 }
@@ -68,7 +68,8 @@ pub(super) async fn show(
     let returned = dead_letters::look_up(&web, &caller, &topic).await;
     let state = returned.map(|returned| LetterState::of(&returned, partition, offset));
     let record = find(&web, &caller, &topic, partition, offset).await?;
-    let (event, _memory) = web.service.decode_record(&caller.principal, &topic, record).await?;
+    let (event, _memory) =
+        web.service.schemas().decode_record(&caller.principal, &topic, record).await?;
     let (record, key, value) = (&event.stored, event.key.as_deref(), event.value.as_deref());
     let path = paths::event(&topic, partition, offset);
     let origin = Origin::from_headers(record);
@@ -183,7 +184,8 @@ pub(super) async fn download_decoded(
     caller: Caller,
 ) -> Result<Response, HttpError> {
     let (record, _stored) = find_reserved(&web, &caller, &topic, partition, offset).await?;
-    let (event, memory) = web.service.decode_record(&caller.principal, &topic, record).await?;
+    let (event, memory) =
+        web.service.schemas().decode_record(&caller.principal, &topic, record).await?;
     let json = event.value.map_or_else(|| Err("has no registered schema".to_owned()), |it| it.json);
     let json = json.map_err(|why| HttpError::invalid("value", why))?;
     Ok(attachment(&format!("{topic}-{partition}-{offset}.json"), json.into(), memory))

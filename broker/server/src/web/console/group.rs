@@ -54,8 +54,8 @@ pub(super) async fn show(
     let query = request.uri().query().unwrap_or_default();
     let was_reset = Parameters::read(query.as_bytes(), &["done"])?.non_empty("done").is_some();
     let (report, statistics) = futures::join!(
-        web.service.group_report(&caller.principal, &group),
-        web.service.statistics(&caller.principal)
+        web.service.groups().report(&caller.principal, &group),
+        web.service.monitoring().statistics(&caller.principal)
     );
     let report = report?;
     let backlog = backlog(&report, statistics.group(&group));

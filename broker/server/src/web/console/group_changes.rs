@@ -93,7 +93,7 @@ async fn run_reset(
         dry_run,
         partitions: Vec::new(),
     };
-    match web.service.reset_offsets_anywhere(&caller.principal, request).await {
+    match web.service.offsets().reset_anywhere(&caller.principal, request).await {
         Ok(reset) => Ok(reset.offsets),
         Err(error) if error.reason() == "OFFSET_OUT_OF_RANGE" => {
             Err(HttpError::invalid("to", error.to_string()))
@@ -116,7 +116,7 @@ async fn reject_reset(
         return Err(error);
     }
     // Without the report, the form offers only the topic that was submitted.
-    let report = web.service.group_report(&caller.principal, group).await.ok();
+    let report = web.service.groups().report(&caller.principal, group).await.ok();
     let known = report.iter().flat_map(|report| &report.partitions).map(|it| it.topic.as_str());
     let topics: BTreeSet<&str> = known.chain(fields.non_empty("topic")).collect();
     let form = Form::submitted(fields, Some(&error));
@@ -134,7 +134,7 @@ pub(super) async fn preview_reset(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let report = web.service.group_report(&caller.principal, &group).await?;
+    let report = web.service.groups().report(&caller.principal, &group).await?;
     let query = request.uri().query().unwrap_or_default();
     let fields = Parameters::read(query.as_bytes(), &RESET_FIELDS)?;
     let dry_run = true;
@@ -237,7 +237,10 @@ async fn apply_reset(
 ) -> Result<(), HttpError> {
     let topic = required(fields, "topic")?;
     if let Some(topic_id) = fields.non_empty("topic_id") {
-        check_topic_id(topic_id, &web.service.topic_for(&caller.principal, topic)?.id)?;
+        check_topic_id(
+            topic_id,
+            &web.service.partitions().topic_for(&caller.principal, topic)?.id,
+        )?;
     }
     // Retention may have moved the start past the offsets of the preview.
     if fields.text(OFFSETS).is_none() || fields.non_empty("to") == Some("start") {
@@ -252,7 +255,7 @@ async fn apply_reset(
         let (group, topic, to) =
             (group.to_owned(), topic.to_owned(), Some(positions::offset(offset)));
         let request = v1::ResetOffsetsRequest { group, topic, to, dry_run: false, partitions };
-        web.service.reset_offsets_anywhere(&caller.principal, request).await?;
+        web.service.offsets().reset_anywhere(&caller.principal, request).await?;
     }
     Ok(())
 }
@@ -263,7 +266,7 @@ pub(super) async fn preview_deletion(
     caller: Caller,
     _: Request,
 ) -> PageResult {
-    let report = web.service.group_report(&caller.principal, &group).await?;
+    let report = web.service.groups().report(&caller.principal, &group).await?;
     let committed = || report.partitions.iter().filter(|it| it.committed_offset.is_some());
     let members = i64::try_from(report.members.len()).unwrap_or(i64::MAX);
     let path = groups::path(&group);
@@ -329,7 +332,7 @@ pub(super) async fn delete(
     web.check_writable()?;
     let body = web.read_body(request.into_body()).await?;
     Parameters::read(&body.bytes, &[])?;
-    web.service.delete_group_anywhere(&caller.principal, &group).await?;
+    web.service.groups().delete_anywhere(&caller.principal, &group).await?;
     Ok(redirect("/groups?done=deleted"))
 }
 

@@ -69,7 +69,7 @@ pub(super) async fn show(
     let parameters = Parameters::read(query(request.uri()), &["q", "sort", "page", "done"])?;
     let name_filter = parameters.non_empty("q").unwrap_or_default().to_lowercase();
     let sort = parameters.non_empty("sort").unwrap_or("name");
-    let statistics = web.service.statistics(&caller.principal).await;
+    let statistics = web.service.monitoring().statistics(&caller.principal).await;
     let mut found: Vec<&GroupStatistics> = match sort {
         "name" => statistics.groups.iter().collect(),
         "lag" => statistics.groups_by_lag().collect(),
@@ -131,8 +131,8 @@ pub(super) async fn show(
 
 /// Renders the groups that read a topic.
 pub(super) async fn of_topic(web: &Web, caller: &Caller, topic: &str) -> Result<Markup, HttpError> {
-    web.service.topic_for(&caller.principal, topic)?;
-    let statistics = web.service.statistics(&caller.principal).await;
+    web.service.partitions().topic_for(&caller.principal, topic)?;
+    let statistics = web.service.monitoring().statistics(&caller.principal).await;
     let all = statistics.readers(topic).count();
     let rows = html! {
         table.stack {

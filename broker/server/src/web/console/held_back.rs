@@ -46,7 +46,8 @@ pub(super) async fn notices(
     let ranges = partitions.iter().map(range).collect();
     let request =
         v1::BacklogServiceMeasureRequest { topic: topic.to_owned(), ranges, wants_names: true };
-    let backlogs = web.service.measure_topic(&caller.principal, &request, Isolation::Committed);
+    let backlogs =
+        web.service.groups().measure_topic(&caller.principal, &request, Isolation::Committed);
     // The events are worth showing without the explanation.
     let backlogs = partitions.into_iter().zip(backlogs.await.unwrap_or_default());
     let held: Vec<_> =

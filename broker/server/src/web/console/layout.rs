@@ -80,7 +80,7 @@ impl Web {
                     span id="user" { (principal.name()) }
                     @if principal.session().is_some() { button.button { "Log out" } }
                 }
-            } @else if self.service.offers_sessions() {
+            } @else if self.service.authentication().offers_sessions() {
                 a.account href="/login" { "Log in" }
             }
         }
@@ -116,7 +116,7 @@ impl Web {
                         (main)
                     }
                     footer {
-                        span { "Node " (self.service.node_id()) " of cluster " (self.service.cluster_id()) ", version " (crate::env::BUILD) }
+                        span { "Node " (self.service.cluster().node_id()) " of cluster " (self.service.cluster().cluster_id()) ", version " (crate::env::BUILD) }
                     }
                 }
             }

@@ -50,7 +50,8 @@ pub(super) async fn show(
     let last_id = request.headers().get("last-event-id").and_then(|id| id.to_str().ok());
     let from = last_id.or(parameters.non_empty("from"));
     let from = from.map(|text| read_cursor(&topic, "from", text)).transpose()?;
-    let end = web.service.cursor(&caller.principal, &topic, partition, positions::end()).await?;
+    let end =
+        web.service.cursors().open(&caller.principal, &topic, partition, positions::end()).await?;
     let caller = Arc::new(caller);
     let live = LiveStream {
         web: Arc::clone(&web),
@@ -99,7 +100,7 @@ impl LiveStream {
     async fn update(&mut self) -> Result<Vec<Event>, CallError> {
         let (service, principal) = (Arc::clone(&self.web.service), self.caller.principal.clone());
         tokio::time::sleep(self.interval).await;
-        while !service.wait_for_records(&principal, &self.cursor, WAIT_MAX).await? {}
+        while !service.cursors().wait_for_records(&principal, &self.cursor, WAIT_MAX).await? {}
         let started_at = service.clock.monotonic();
         let step = if self.filter.is_empty() { ROWS_MAX } else { SEARCHED_MAX };
         let bounds = PageBounds {
@@ -111,6 +112,7 @@ impl LiveStream {
         let filter = &self.filter;
         let matches = |_: u32, record: &DecodedRecord| filter.matches(record);
         let page = service
+            .cursors()
             .page(&principal, &self.cursor, ScanDirection::Forward, bounds, &self.decoder, &matches)
             .await?;
         let mut events = self.render(&page).await;
@@ -119,7 +121,12 @@ impl LiveStream {
         let progress = if page.records.len() < ROWS_MAX as usize { step } else { ROWS_MAX };
         drop(page);
 
-        let end = service.cursor(&principal, &self.cursor.topic, self.partition, positions::end());
+        let end = service.cursors().open(
+            &principal,
+            &self.cursor.topic,
+            self.partition,
+            positions::end(),
+        );
         // The rows must be sent even if the end is unknown.
         if let Ok(end) = end.await {
             let behind = distance(&self.cursor, &end);

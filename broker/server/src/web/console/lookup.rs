@@ -36,7 +36,7 @@ pub(super) async fn find_reserved(
         ..Default::default()
     };
     let (fetched, memory) =
-        web.service.fetch(&caller.principal, fetch, Isolation::Committed).await?;
+        web.service.consume().fetch(&caller.principal, fetch, Isolation::Committed).await?;
     let found = fetched.records.into_iter().next().filter(|record| record.offset == offset);
     found.map(|record| (record, memory)).ok_or_else(|| {
         HttpError::invalid(

@@ -139,7 +139,7 @@ impl Web {
     /// Whether to offer `action` to the caller.
     fn may(&self, caller: &Caller, action: Action<'_>) -> bool {
         !(action.is_change() && self.is_read_only())
-            && self.service.permits(&caller.principal, action)
+            && self.service.authorizer().permits(&caller.principal, action)
     }
 
     /// Returns whether the listener is read-only: other machines can reach it, authentication is not
@@ -147,7 +147,7 @@ impl Web {
     fn is_read_only(&self) -> bool {
         self.is_exposed
             && !self.service.config.web_options.allow_changes
-            && self.service.auth_state() != AuthState::On
+            && self.service.authorizer().auth_state() != AuthState::On
     }
 
     /// Fails if the listener is read-only.

@@ -69,7 +69,7 @@ async fn try_create(
     name: &str,
     fields: &Parameters,
 ) -> Result<(), HttpError> {
-    let creation = web.service.begin_topic_creation(&caller.principal, name).await?;
+    let creation = web.service.topics().begin_creation(&caller.principal, name).await?;
     let mut topic = NewTopic {
         partitions: fields.number("partitions")?.unwrap_or(0),
         replication_factor: fields.number("replication_factor")?.unwrap_or(0),

@@ -25,14 +25,15 @@ pub(super) async fn show(
     let query = request.uri().query().unwrap_or_default();
     let without = Parameters::read(query.as_bytes(), &["without"])?.number("without")?;
     let check: Option<(u64, v1::CheckHealthResponse)> = match without {
-        Some(node) => {
-            Some((node, web.service.health_without(&caller.principal, node).await?.into()))
-        }
+        Some(node) => Some((
+            node,
+            web.service.monitoring().health_without(&caller.principal, node).await?.into(),
+        )),
         None => None,
     };
     let (health, statistics) = futures::join!(
-        web.service.recent_health(&caller.principal),
-        web.service.statistics(&caller.principal)
+        web.service.monitoring().recent_health(&caller.principal),
+        web.service.monitoring().statistics(&caller.principal)
     );
     let health = health?;
     let is_degraded = health.severity() == Severity::Degraded;
@@ -68,7 +69,7 @@ pub(super) async fn show(
 
 /// Returns all nodes, each with its console address, which is empty if it has no web listener.
 pub(super) fn list(web: &Web, caller: &Caller) -> Result<Vec<v1::Node>, BrokerError> {
-    web.service.list_nodes(&caller.principal, &|node| {
+    web.service.cluster().list_nodes(&caller.principal, &|node| {
         node.listeners.get(WEB_LISTENER).cloned().unwrap_or_default()
     })
 }
@@ -154,7 +155,7 @@ fn row_heading(web: &Web, node: &v1::Node) -> Markup {
     html! {
         th scope="row" {
             "Node " (node.id)
-            @if node.id == web.service.node_id() { " " small { "(this one)" } }
+            @if node.id == web.service.cluster().node_id() { " " small { "(this one)" } }
         }
     }
 }

@@ -24,10 +24,11 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageRes
         if !web.may(&caller, Action::SeeCluster) {
             return Ok(None);
         }
-        let health = web.service.recent_health(&caller.principal).await?;
+        let health = web.service.monitoring().recent_health(&caller.principal).await?;
         nodes::list(&web, &caller).map(|nodes| Some((health, nodes)))
     };
-    let (cluster, statistics) = futures::join!(cluster, web.service.statistics(&caller.principal));
+    let (cluster, statistics) =
+        futures::join!(cluster, web.service.monitoring().statistics(&caller.principal));
     let (health, nodes) = cluster?.unzip();
     let letters = dead_letters::waiting(&web, &caller, &statistics.dead_letter_topics).await;
     let main = html! {

@@ -145,7 +145,7 @@ async fn try_add(
     let (partitions, tab) = (positive(fields, "partitions")?, Tab::PARTITIONS.path(topic));
     let request =
         v1::TopicServiceUpdateRequest { name: topic.to_owned(), partitions, ..Default::default() };
-    let update = web.service.begin_topic_update(&caller.principal, request).await?;
+    let update = web.service.topics().begin_update(&caller.principal, request).await?;
     let (current, _) = update.size()?;
     if partitions as usize <= current {
         let why = format!("must be more than the current {current}; partitions cannot be removed");
@@ -161,7 +161,7 @@ async fn try_add(
             effect: html! {
                 "Most keys will map to another partition, so a key's new events can be consumed before its older ones. "
                 strong { "Partitions cannot be removed again." }
-                (deletion::warnings(&web.service.growth_warnings(&caller.principal, topic)))
+                (deletion::warnings(&web.service.queues().growth_warnings(&caller.principal, topic)))
             },
             is_destructive: false,
             action: &tab,
@@ -199,14 +199,15 @@ async fn try_replicate(
         replication_factor: factor,
         validate_only,
     };
-    let changed = web.service.set_replication_factor(&caller.principal, request).await?;
+    let changed = web.service.cluster().set_replication_factor(&caller.principal, request).await?;
     if !validate_only {
         return Ok(redirect(&format!("{tab}?done=replication")));
     }
     if changed.changed_partitions == 0 {
         return Err(HttpError::invalid("replication_factor", "is the current number of replicas"));
     }
-    let current = replication_factor(&*web.service.topic_for(&caller.principal, topic)?);
+    let current =
+        replication_factor(&*web.service.partitions().topic_for(&caller.principal, topic)?);
     let is_lower = factor < current;
     let content = html! {
         (confirm(&Confirmation {

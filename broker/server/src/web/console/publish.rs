@@ -24,8 +24,8 @@ pub(super) async fn show(
     caller: Caller,
 ) -> PageResult {
     web.check_writable()?;
-    web.service.check_may_publish(&caller.principal, std::iter::once(&topic))?;
-    web.service.topic_for(&caller.principal, &topic)?;
+    web.service.offsets().check_may_publish(&caller.principal, std::iter::once(&topic))?;
+    web.service.partitions().topic_for(&caller.principal, &topic)?;
     Ok(page(&web, &caller, &topic, &Form::default()))
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn submit(
 ) -> Result<Response, HttpError> {
     web.check_writable()?;
     let bytes = declared_bytes(request.body());
-    let permit = web.service.begin_publish(&caller.principal, &topic, bytes).await?;
+    let permit = web.service.produce().begin_publish(&caller.principal, &topic, bytes).await?;
     let body = web.read_events_body(request.into_body(), &permit).await?;
     let fields = Parameters::read(&body.bytes, &["key", "value", "headers", "partition"])?;
     let error = match publish(permit, &caller, &fields).await {

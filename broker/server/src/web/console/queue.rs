@@ -35,7 +35,7 @@ pub(super) async fn show(
 ) -> PageResult {
     let outcome = done(&uri, &OUTCOMES)?;
     let request = v1::QueueServiceGetRequest { name: name.clone(), ..Default::default() };
-    let described = web.service.get_queue(&caller.principal, request).await?;
+    let described = web.service.queues().get(&caller.principal, request).await?;
     let summary = summarize_queue(&described);
     let queue = described.queue.unwrap_or_default();
     let mut messages = match queue.is_topic_deleted {
@@ -95,7 +95,7 @@ async fn unfinished(
             count_max: u32::try_from(ROWS_MAX).unwrap_or(u32::MAX),
             ..Default::default()
         };
-        web.service.list_stuck_messages(&caller.principal, request)
+        web.service.queues().list_stuck(&caller.principal, request)
     };
     let lists = [list(&[Stuck]), list(&[DeadLettering, Delayed, Ready]), list(&[InFlight])];
     let mut messages = Vec::new();
@@ -123,7 +123,7 @@ async fn waiting_letters(
         count_max: u32::try_from(ROWS_MAX).unwrap_or(u32::MAX),
         ..Default::default()
     };
-    let page = web.service.process_dead_letters(&caller.principal, &caller.in_flight, request);
+    let page = web.service.dead_letters().process(&caller.principal, &caller.in_flight, request);
     let page = tokio::time::timeout(LOOKUP_TIMEOUT, page).await;
     let page = page.ok().and_then(Result::ok).unwrap_or_default();
     let rows = html! {
@@ -168,8 +168,13 @@ async fn decode_keys(
         .map(|it| v1::FetchedRecord { key: it.key.clone(), ..Default::default() })
         .collect();
     let (principal, decoder) = (&caller.principal, SchemaDecoder::new());
-    let chunk =
-        web.service.decode_chunk(principal, &decoder, topic, &mut records, CHUNK_BYTES_DEFAULT);
+    let chunk = web.service.schemas().decode_chunk(
+        principal,
+        &decoder,
+        topic,
+        &mut records,
+        CHUNK_BYTES_DEFAULT,
+    );
     // The page must not fail with its keys, because the user needs it to diagnose an outage.
     let Ok(chunk) = chunk.await else { return };
     for (message, record) in messages.iter_mut().zip(&chunk.records) {

@@ -75,24 +75,24 @@ pub(super) async fn change(
         ("pause", _) => {
             let set = [("paused".to_owned(), "true".to_owned())].into();
             let request = v1::QueueServiceUpdateRequest { name: queue, set, ..Default::default() };
-            service.update_queue(principal, request).await.map(|_| "paused")?
+            service.queues().update(principal, request).await.map(|_| "paused")?
         }
         ("resume", _) => {
             let unset = vec!["paused".to_owned()];
             let request =
                 v1::QueueServiceUpdateRequest { name: queue, unset, ..Default::default() };
-            service.update_queue(principal, request).await.map(|_| "resumed")?
+            service.queues().update(principal, request).await.map(|_| "resumed")?
         }
         ("retry", _) => {
             let request = v1::QueueServiceRetryRequest { queue, selection };
-            changed(service.retry_messages(principal, request).await?.count, "retried")
+            changed(service.queues().retry(principal, request).await?.count, "retried")
         }
         (action @ ("skip" | "dismiss"), Some(message)) if fields.text(CONFIRMED).is_none() => {
             return Ok(ask(&web, &caller, &name, action, message));
         }
         ("skip", Some(_)) => {
             let request = v1::QueueServiceSkipRequest { queue, selection };
-            changed(service.skip_messages(principal, request).await?.count, "skipped")
+            changed(service.queues().skip(principal, request).await?.count, "skipped")
         }
         (action @ "redrive", letter) | (action @ "dismiss", letter @ Some(_)) => {
             let request = v1::DeadLetterServiceProcessRequest {

@@ -27,7 +27,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, uri: Uri) 
         with_counts: true,
         ..Default::default()
     };
-    let page = web.service.list_queues(&caller.principal, request).await?;
+    let page = web.service.queues().list(&caller.principal, request).await?;
     let last = page.queues.last().filter(|_| page.has_more).and_then(|it| it.queue.as_ref());
     let rows = html! {
         table.stack {

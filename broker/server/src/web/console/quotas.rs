@@ -54,7 +54,7 @@ pub(super) async fn show(
 ) -> PageResult {
     let query = Parameters::read(request.uri().query().unwrap_or_default().as_bytes(), &["page"])?;
     let (quotas, may_change) =
-        (web.service.quotas(&caller.principal)?, web.may(&caller, Action::AlterQuotas));
+        (web.service.quotas().list(&caller.principal)?, web.may(&caller, Action::AlterQuotas));
     let total = quotas.iter().count();
     let (page, page_count) = select_page(&query, total, QUOTAS_PER_PAGE)?;
     let columns =
@@ -97,7 +97,7 @@ pub(super) async fn edit(
     let query = request.uri().query().unwrap_or_default();
     let fields = Parameters::read(query.as_bytes(), &["user", "client_id"])?;
     let [user, client_id] = ["user", "client_id"].map(|name| fields.text(name).unwrap_or_default());
-    let quotas = web.service.quotas(&caller.principal)?;
+    let quotas = web.service.quotas().list(&caller.principal)?;
     let current = quotas.get(user, client_id).map(|quota| (client_id, quota));
     Ok(render(&web, &caller, &Form::submitted(&fields, None), current))
 }
@@ -139,7 +139,7 @@ pub(super) async fn save(
         LIMITS.iter().map(|(name, _)| *name).chain(["user", "client_id", INITIAL]).collect();
     let fields = web.read_form(request, &known).await?;
     let saved = async {
-        Ok(web.service.alter_quota(&caller.principal, read(&fields, &known)?, false).await?)
+        Ok(web.service.quotas().alter(&caller.principal, read(&fields, &known)?, false).await?)
     };
     Ok(match saved.await {
         Ok(()) => redirect("/quotas"),

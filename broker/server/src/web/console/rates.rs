@@ -63,7 +63,7 @@ pub(super) async fn of_topics(
     caller: &Caller,
     topics: &[Arc<TopicView>],
 ) -> HashMap<String, TopicRates> {
-    let statistics = web.service.statistics(&caller.principal).await;
+    let statistics = web.service.monitoring().statistics(&caller.principal).await;
     let rates = |topic: &TopicView| match statistics.topic(&topic.name) {
         Some(it) if it.topic.id == topic.id => {
             TopicRates { published: it.published, consumed: it.consumed }

@@ -31,7 +31,7 @@ pub(super) async fn show(
     let query =
         Parameters::read(request.uri().query().unwrap_or_default().as_bytes(), &["started"])?;
     let started: Option<usize> = query.number("started")?;
-    let moving = web.service.list_reassignments(&caller.principal, None).await?;
+    let moving = web.service.cluster().list_reassignments(&caller.principal, None).await?;
     let content = if !moving.is_empty() {
         progress(&web, &caller, &moving, started)
     } else if started.is_some() {
@@ -40,7 +40,7 @@ pub(super) async fn show(
             a.button href="/rebalance" { "Check the balance again" }
         }
     } else if web.may(&caller, Action::AlterCluster) {
-        plan(&web.service.rebalance(&caller.principal, false).await?.moves)
+        plan(&web.service.cluster().rebalance(&caller.principal, false).await?.moves)
     } else {
         html! { p { "No partition is being moved." } }
     };
@@ -81,7 +81,7 @@ fn plan(moves: &[v1::PlannedMove]) -> Markup {
 
 fn progress(web: &Web, caller: &Caller, moving: &[MovingTopic], started: Option<usize>) -> Markup {
     let left: usize = moving.iter().map(|topic| topic.partitions.len()).sum();
-    let cluster = web.service.visible_cluster(&caller.principal);
+    let cluster = web.service.cluster().visible_cluster(&caller.principal);
     let visible: Vec<&str> = cluster.topics().map(|topic| &*topic.name).collect();
     let named = moving.iter().filter(|topic| visible.binary_search(&&*topic.name).is_ok());
     let rows = named.flat_map(|topic| {
@@ -123,6 +123,6 @@ pub(super) async fn start(
     request: Request,
 ) -> Result<Response, HttpError> {
     web.read_form(request, &[]).await?;
-    let started = web.service.rebalance(&caller.principal, true).await?.started;
+    let started = web.service.cluster().rebalance(&caller.principal, true).await?.started;
     Ok(redirect(&format!("/rebalance?started={started}")))
 }

@@ -139,7 +139,7 @@ pub(super) async fn ask(
     let selected: Vec<String> =
         form_urlencoded::parse(selected.as_bytes()).map(|(_, it)| it.into_owned()).collect();
     let is_again = parameters.boolean("again")?;
-    let returned = web.service.returned_letters(&caller.principal, &topic).await?;
+    let returned = web.service.dead_letters().returned_letters(&caller.principal, &topic).await?;
     let (action, cancel) = (path(&topic), paths::topic(&topic, ""));
     if parameters.boolean("dismiss")? {
         let letters = parse_letters(selected.iter().map(String::as_str))?;
@@ -158,12 +158,15 @@ pub(super) async fn ask(
         return Ok(web.topic_task(&caller, &topic, "Dismiss dead letters", confirm(&question)));
     }
     let (due, list, (field, selection)) = if parameters.boolean("all")? && selected.is_empty() {
-        let mut end = web.service.cursor(&caller.principal, &topic, None, positions::end()).await?;
-        let partitions = web.service.get_topic(&caller.principal, &topic).await?.partitions;
+        let mut end =
+            web.service.cursors().open(&caller.principal, &topic, None, positions::end()).await?;
+        let partitions =
+            web.service.partitions().get_topic(&caller.principal, &topic).await?.partitions;
         // Return exactly the letters that were counted.
         end.next
             .extend(partitions.iter().filter_map(|it| Some((it.partition, offset_range(it)?.end))));
-        let counts = web.service.count_letters(&caller.principal, &returned, &partitions).await;
+        let dead_letters = web.service.dead_letters();
+        let counts = dead_letters.count_letters(&caller.principal, &returned, &partitions).await;
         (counts.map(|it| it.waiting), html! {}, ("until", positions::format_cursor(&end)))
     } else {
         let letters = parse_letters(selected.iter().map(String::as_str))?;
@@ -257,7 +260,7 @@ pub(super) async fn many(
     if letters.is_none() && is_again {
         return Err(HttpError::invalid("again", "applies only to selected letters"));
     }
-    let current = web.service.get_topic(&caller.principal, &topic).await?.id;
+    let current = web.service.partitions().get_topic(&caller.principal, &topic).await?.id;
     if fields.non_empty("topic_id").is_some_and(|id| id != current) {
         return Err(HttpError::invalid("topic_id", "the topic was deleted and created again"));
     }

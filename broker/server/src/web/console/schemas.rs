@@ -112,7 +112,8 @@ impl SubjectList {
     ) -> Result<Self, CallError> {
         let mut subjects = Vec::new();
         loop {
-            let page = web.service.list_subjects(&caller.principal, request.clone()).await?;
+            let page =
+                web.service.schemas().list_subjects(&caller.principal, request.clone()).await?;
             subjects.extend(page.subjects.into_iter().filter(|it| is_wanted(&it.name)));
             request.page_token = page.next_page_token;
             if request.page_token.is_empty() || subjects.len() > SUBJECTS_PER_PAGE {
@@ -122,7 +123,7 @@ impl SubjectList {
         let next = subjects.get(SUBJECTS_PER_PAGE).map(|it| it.name.clone());
         subjects.truncate(SUBJECTS_PER_PAGE);
         let registry = v1::SchemaServiceGetSettingsRequest::default();
-        let settings = web.service.get_schema_settings(&caller.principal, registry).await?;
+        let settings = web.service.schemas().get_settings(&caller.principal, registry).await?;
         let default_level = required(settings.effective, "effective")?.compatibility();
         Ok(Self { subjects, next, default_level })
     }

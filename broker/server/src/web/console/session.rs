@@ -31,7 +31,8 @@ pub(super) async fn authenticate(
     let caller = match Caller::authenticate(&web, &parts, web.session_secret(&parts.headers)).await
     {
         Err(error)
-            if error.status() == StatusCode::UNAUTHORIZED && web.service.offers_sessions() =>
+            if error.status() == StatusCode::UNAUTHORIZED
+                && web.service.authentication().offers_sessions() =>
         {
             return Ok(ask_to_log_in(&parts, error));
         }
@@ -81,7 +82,7 @@ pub(super) async fn show_login(
     State(web): State<Arc<Web>>,
     request: Request,
 ) -> Result<Response, HttpError> {
-    if !web.service.offers_sessions() {
+    if !web.service.authentication().offers_sessions() {
         return Ok(redirect("/"));
     }
     let query = request.uri().query().unwrap_or_default();
@@ -116,11 +117,15 @@ pub(super) async fn log_in(
     let fields = Parameters::read(&body.bytes, &["user", "password", "next"])?;
     let user = fields.non_empty("user").unwrap_or_default();
     let password = fields.text("password").unwrap_or_default();
-    let NewSession { secret, lifetime } =
-        match web.service.log_in(caller::connection(&parts)?, user, password).await {
-            Ok(session) => session,
-            Err(error) => return Ok(login_page(&web, &fields, Some(&error.into()))),
-        };
+    let NewSession { secret, lifetime } = match web
+        .service
+        .authentication()
+        .log_in(caller::connection(&parts)?, user, password)
+        .await
+    {
+        Ok(session) => session,
+        Err(error) => return Ok(login_page(&web, &fields, Some(&error.into()))),
+    };
     let next = fields.text("next").filter(|path| is_local_path(path)).unwrap_or("/");
     Ok(web.with_cookie(redirect(next), &parts.headers, &secret, lifetime))
 }
@@ -136,7 +141,7 @@ pub(super) async fn log_out(State(web): State<Arc<Web>>, request: Request) -> Re
     let (parts, _) = request.into_parts();
     let ended = async {
         let caller = Caller::authenticate(&web, &parts, web.session_secret(&parts.headers)).await?;
-        Ok::<_, HttpError>(web.service.log_out(&caller.principal).await?)
+        Ok::<_, HttpError>(web.service.authentication().log_out(&caller.principal).await?)
     };
     let response = match ended.await {
         Err(error) if error.status() != StatusCode::UNAUTHORIZED => web.error_page(
@@ -150,7 +155,7 @@ pub(super) async fn log_out(State(web): State<Arc<Web>>, request: Request) -> Re
 impl Web {
     /// Browsers share cookies between ports, so each cluster on a host needs a name of its own.
     fn cookie_name(&self) -> String {
-        format!("highwater-{:08x}", crc32c::crc32c(self.service.cluster_id().as_bytes()))
+        format!("highwater-{:08x}", crc32c::crc32c(self.service.cluster().cluster_id().as_bytes()))
     }
 
     fn session_secret<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {

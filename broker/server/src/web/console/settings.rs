@@ -272,7 +272,7 @@ async fn change(
         .map(|(key, value)| format!(" -c {}", shell_quote(&format!("{key}={value}"))));
     let options: String =
         set.chain(request.unset.iter().map(|key| format!(" --unset {key}"))).collect();
-    let update = web.service.begin_topic_update(&caller.principal, request).await?;
+    let update = web.service.topics().begin_update(&caller.principal, request).await?;
     let UpdatePlan { current, planned, deletion } = update.plan().await?;
     let (tab, is_destructive) = (Tab::SETTINGS.path(topic), deletion.is_destructive());
     if let Step::Apply(Some(topic_id)) = step {

@@ -43,7 +43,7 @@ pub(super) async fn fetch_version(
         include_deleted: true,
         serialized: false,
     };
-    let response = web.service.get_schema_version(&caller.principal, request).await?;
+    let response = web.service.schemas().get_version(&caller.principal, request).await?;
     Ok(required(response.version, "version")?)
 }
 
@@ -62,7 +62,7 @@ async fn list_versions(
     };
     let mut versions = Vec::new();
     loop {
-        let page = web.service.list_schema_versions(&caller.principal, request.clone()).await?;
+        let page = web.service.schemas().list_versions(&caller.principal, request.clone()).await?;
         versions.extend(page.versions);
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() || versions.len() > count_max {
@@ -106,7 +106,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, uri: Uri) 
     let referrers =
         list_versions(&web, &caller, Filter::ReferringTo(target), REFERRERS_MAX).await?;
     let request = v1::SchemaServiceGetSettingsRequest { subject: name.to_owned() };
-    let settings = web.service.get_schema_settings(&caller.principal, request).await?;
+    let settings = web.service.schemas().get_settings(&caller.principal, request).await?;
     let settings = required(settings.effective, "effective")?;
     let (page, page_count) = select_page(&parameters, versions.len(), VERSIONS_PER_PAGE)?;
     let previous = versions.iter().find(|it| it.version < shown.version);

@@ -47,8 +47,8 @@ impl<'a> TopicPage<'a> {
         caller: &'a Caller,
         topic: &str,
     ) -> Result<Self, HttpError> {
-        let view = web.service.topic_for(&caller.principal, topic)?;
-        let described = web.service.get_topic(&caller.principal, topic).await?;
+        let view = web.service.partitions().topic_for(&caller.principal, topic)?;
+        let described = web.service.partitions().get_topic(&caller.principal, topic).await?;
         let rates = rates::of_topics(web, caller, std::slice::from_ref(&view)).await[&view.name];
         Ok(Self { web, caller, view, described, rates })
     }

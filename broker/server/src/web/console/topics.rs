@@ -62,7 +62,7 @@ pub(super) async fn show(
     let name_filter = parameters.non_empty("q").unwrap_or_default().to_lowercase();
     let with_internal = parameters.non_empty("internal").is_some();
     let sort = parameters.non_empty("sort").unwrap_or("name");
-    let cluster = web.service.current_cluster(&caller.principal)?;
+    let cluster = web.service.cluster().current_cluster(&caller.principal)?;
     let is_wanted = |topic: &&Arc<TopicView>| {
         (with_internal || !is_internal(&topic.name))
             && contains_in_any_case(&topic.name, &name_filter)
@@ -74,7 +74,7 @@ pub(super) async fn show(
     let topics: Vec<Arc<TopicView>> = match sort {
         "events" | "size" => {
             let order = if sort == "events" { TopicOrder::Events } else { TopicOrder::Size };
-            let statistics = web.service.statistics(&caller.principal).await;
+            let statistics = web.service.monitoring().statistics(&caller.principal).await;
             let sorted = statistics.topics_by(order).map(|it| &it.topic).filter(is_wanted);
             sorted.skip(first).take(TOPICS_PER_PAGE).cloned().collect()
         }
@@ -124,7 +124,9 @@ async fn sums(
     topics: &[Arc<TopicView>],
 ) -> HashMap<String, TopicTotals> {
     let mut sums: HashMap<String, TopicTotals> = HashMap::new();
-    for (topic, partition) in web.service.partition_states(&caller.principal, topics).await {
+    for (topic, partition) in
+        web.service.partitions().partition_states(&caller.principal, topics).await
+    {
         sums.entry(topic).or_default().add(&partition);
     }
     sums

@@ -63,7 +63,7 @@ pub(super) async fn show(
     uri: Uri,
 ) -> PageResult {
     let outcome = done(&uri, &OUTCOMES)?;
-    let transaction = web.service.describe_transaction(&caller.principal, &name, None).await?;
+    let transaction = web.service.transactions().describe(&caller.principal, &name, None).await?;
     let producer = transaction.producer.unwrap_or_default();
     let may_abort = web.may(&caller, Action::AbortTransaction(&name));
     let main = html! {
@@ -138,7 +138,7 @@ pub(super) async fn ask_to_abort(
     PathParams(name): PathParams<String>,
     caller: Caller,
 ) -> Result<Response, HttpError> {
-    let transaction = web.service.describe_transaction(&caller.principal, &name, None).await?;
+    let transaction = web.service.transactions().describe(&caller.principal, &name, None).await?;
     let Some(started_at_ms) = abortable_since(&transaction) else {
         return Ok(redirect(&path(&name, "?done=ended")));
     };
@@ -186,6 +186,7 @@ pub(super) async fn abort(
     }
     let request =
         v1::TransactionServiceAbortRequest { name: name.clone(), producer: None, started_at_ms };
-    let was_open = web.service.abort_transaction(&caller.principal, request, None).await?.was_open;
+    let was_open =
+        web.service.transactions().abort(&caller.principal, request, None).await?.was_open;
     Ok(redirect(&path(&name, if was_open { "?done=aborted" } else { "?done=ended" })))
 }

@@ -37,9 +37,9 @@ pub(super) async fn show(
         count_max: NAMES_PER_PAGE,
         ..Default::default()
     };
-    let page = web.service.list_transactions(&caller.principal, request, None).await?;
+    let page = web.service.transactions().list(&caller.principal, request, None).await?;
     let open = match after {
-        "" => Some(web.service.oldest_transactions(&caller.principal, prefix, OPEN_MAX).await?),
+        "" => Some(web.service.transactions().oldest(&caller.principal, prefix, OPEN_MAX).await?),
         _ => None,
     };
     let first_page = format!("/transactions?q={}", url_encode(prefix));

@@ -74,7 +74,7 @@ pub(super) async fn show(
 }
 
 fn render(web: &Web, caller: &Caller, name: &str, form: &Form<'_>) -> Result<Response, HttpError> {
-    let (user, quotas) = web.service.user(&caller.principal, name)?.ok_or_else(|| {
+    let (user, quotas) = web.service.access().user(&caller.principal, name)?.ok_or_else(|| {
         let detail = format!("there is no user '{name}'");
         HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", detail)
     })?;
@@ -212,20 +212,21 @@ async fn try_change(
             let right = right.ok_or_else(|| {
                 HttpError::invalid("name", "must specify a topic, group or transaction")
             })?;
-            service.change_right(principal, name, &right, verb == "take").await?;
-            if matches!(service.user(principal, name), Ok(None)) {
+            service.access().change_right(principal, name, &right, verb == "take").await?;
+            if matches!(service.access().user(principal, name), Ok(None)) {
                 // The user had no record apart from the withdrawn permission, so its page is gone.
                 return Ok(redirect("/users"));
             }
         }
         "new-key" => {
             let lifetime = fields.non_empty("expires").map(lifetime).transpose()?;
-            let created = service.create_key(principal, name, lifetime.unwrap_or(0)).await?;
+            let created =
+                service.access().create_key(principal, name, lifetime.unwrap_or(0)).await?;
             return Ok(new_key(web, caller, name, &created.key));
         }
         "revoke" => {
             let id = fields.non_empty("key").unwrap_or_default();
-            service.revoke_key(principal, name, id).await?;
+            service.access().revoke_key(principal, name, id).await?;
         }
         "password" => {
             let password = fields.text("password").unwrap_or_default().to_owned();
@@ -233,10 +234,10 @@ async fn try_change(
                 return Err(HttpError::invalid("password", "is missing"));
             }
             let user = v1::PutUserRequest { name: name.to_owned(), password, ..Default::default() };
-            service.put_user(principal, user).await?;
+            service.access().put_user(principal, user).await?;
         }
         "remove" => {
-            service.remove_user(principal, name).await?;
+            service.access().remove_user(principal, name).await?;
             return Ok(redirect("/users"));
         }
         _ => return Err(HttpError::invalid("do", "is not a known action")),

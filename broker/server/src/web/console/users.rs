@@ -25,7 +25,7 @@ pub(super) async fn show(
 }
 
 fn render(web: &Web, caller: &Caller, form: &Form<'_>) -> Result<Response, HttpError> {
-    let users = web.service.users(&caller.principal)?;
+    let users = web.service.access().users(&caller.principal)?;
     let rows = html! {
         table.stack {
             (head(&[Text("User"), Text("Credentials"), Text("Permissions")]))
@@ -45,7 +45,7 @@ fn render(web: &Web, caller: &Caller, form: &Form<'_>) -> Result<Response, HttpE
     };
     let main = html! {
         h1 { "Users" }
-        @match web.service.auth_state() {
+        @match web.service.authorizer().auth_state() {
             AuthState::On => p { "Access control is on: requests without a matching permission are denied." },
             AuthState::Observe => p.notice {
                 "Everything is allowed. The brokers log the requests that would be denied."
@@ -96,7 +96,7 @@ async fn try_add(web: &Web, caller: &Caller, fields: &Parameters) -> Result<Resp
         rights: right.into_iter().collect(),
         is_new: true,
     };
-    web.service.put_user(&caller.principal, request).await?;
+    web.service.access().put_user(&caller.principal, request).await?;
     Ok(redirect(&user::path(&name)))
 }
 

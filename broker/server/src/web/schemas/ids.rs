@@ -17,7 +17,7 @@ async fn find(call: &Call) -> Result<SchemaView, HttpError> {
     };
     let request =
         v1::SchemaServiceGetSchemaRequest { key: Some(key), serialized: call.is_serialized() };
-    let found = call.web.service.get_schema(&call.principal, request).await?;
+    let found = call.web.service.schemas().get(&call.principal, request).await?;
     Ok(VersionView::new(required(found.version, "version")?)?.schema)
 }
 

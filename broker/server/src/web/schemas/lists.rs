@@ -37,7 +37,7 @@ pub(super) async fn subjects(call: Call) -> Result<Body, HttpError> {
         let (web, principal) = (Arc::clone(&web), principal.clone());
         let request = v1::SchemaServiceListSubjectsRequest { page_token, ..request.clone() };
         async move {
-            let page = web.service.list_subjects(&principal, request).await?;
+            let page = web.service.schemas().list_subjects(&principal, request).await?;
             Ok((page.subjects, page.next_page_token))
         }
     });
@@ -97,7 +97,7 @@ pub(super) fn versions(
         let (web, principal) = (Arc::clone(&web), principal.clone());
         let request = v1::SchemaServiceListVersionsRequest { page_token, ..request.clone() };
         async move {
-            let page = web.service.list_schema_versions(&principal, request).await?;
+            let page = web.service.schemas().list_versions(&principal, request).await?;
             Ok((page.versions, page.next_page_token))
         }
     })

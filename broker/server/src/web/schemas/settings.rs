@@ -61,7 +61,7 @@ impl Settings {
         let subject = call.subject()?;
         let may_inherit = call.flag("defaultToGlobal")? || subject.is_empty();
         let request = v1::SchemaServiceGetSettingsRequest { subject: subject.clone() };
-        let found = call.web.service.get_schema_settings(&call.principal, request).await?;
+        let found = call.web.service.schemas().get_settings(&call.principal, request).await?;
         let (own, effective) =
             (required(found.own, "own")?, required(found.effective, "effective")?);
         Ok(Self { subject, own, effective, may_inherit })
@@ -73,7 +73,7 @@ impl Settings {
     ) -> Result<Self, HttpError> {
         let subject = call.subject()?;
         let request = v1::SchemaServiceUpdateSettingsRequest { subject: subject.clone(), ..change };
-        let updated = call.web.service.update_schema_settings(&call.principal, request).await?;
+        let updated = call.web.service.schemas().update_settings(&call.principal, request).await?;
         Ok(Self {
             may_inherit: subject.is_empty(),
             subject,

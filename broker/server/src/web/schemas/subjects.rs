@@ -27,7 +27,7 @@ pub(super) async fn register(call: Call, request: Request) -> Result<Json<Value>
         version,
         guid: id.and(body.guid).unwrap_or_default(),
     };
-    let registered = call.web.service.register_schema(&call.principal, request).await?;
+    let registered = call.web.service.schemas().register(&call.principal, request).await?;
     let v1::SchemaVersion { id, guid, version, .. } = required(registered.version, "version")?;
     // Without the text: Python's client would cache it in place of the serialized descriptor that
     // it has sent, and that its Protobuf deserializer needs.
@@ -43,7 +43,7 @@ pub(super) async fn lookup(call: Call, request: Request) -> Result<Json<VersionV
         include_deleted: call.flag("deleted")?,
         serialized: call.is_serialized(),
     };
-    let found = call.web.service.lookup_schema(&call.principal, request).await?;
+    let found = call.web.service.schemas().lookup(&call.principal, request).await?;
     VersionView::new(required(found.version, "version")?).map(Json)
 }
 
@@ -57,14 +57,14 @@ pub(super) async fn check(call: Call, request: Request) -> Result<Json<Value>, H
         normalize: call.flag("normalize")?,
     };
     let (service, principal) = (&call.web.service, &call.principal);
-    let checked = match service.check_schema(principal, request.clone()).await {
+    let checked = match service.schemas().check(principal, request.clone()).await {
         // Build plugins check against `latest` before a subject's first version too.
         Err(error)
             if request.version == Some(LATEST_VERSION)
                 && error.reason() == SchemaErrorKind::UnknownSubject.reason() =>
         {
             let request = v1::SchemaServiceCheckRequest { version: None, ..request };
-            service.check_schema(principal, request).await?
+            service.schemas().check(principal, request).await?
         }
         checked => checked?,
     };
@@ -82,7 +82,7 @@ pub(super) async fn find(call: &Call, version: i32) -> Result<VersionView, HttpE
         include_deleted: call.flag("deleted")?,
         serialized: call.is_serialized(),
     };
-    let found = call.web.service.get_schema_version(&call.principal, request).await?;
+    let found = call.web.service.schemas().get_version(&call.principal, request).await?;
     VersionView::new(required(found.version, "version")?)
 }
 
@@ -125,7 +125,7 @@ pub(super) async fn latest_with_metadata(call: Call) -> Result<Json<VersionView>
 async fn delete_versions(call: &Call, version: Option<i32>) -> Result<Vec<i32>, HttpError> {
     let (subject, permanent) = (call.subject()?, call.flag("permanent")?);
     let request = v1::SchemaServiceDeleteRequest { subject, version, permanent };
-    Ok(call.web.service.delete_schema(&call.principal, request).await?.versions)
+    Ok(call.web.service.schemas().delete(&call.principal, request).await?.versions)
 }
 
 pub(super) async fn delete(call: Call) -> Result<Json<Vec<i32>>, HttpError> {

@@ -6,10 +6,11 @@ use std::time::Duration;
 use highwater_proto::v1;
 
 use super::{LANE_BYTES_MAX, Scan};
+use crate::service::Isolation;
+use crate::service::cursors::CursorService;
 use crate::service::cursors::cursor::{Cursor, LogPosition, PartitionSlice, SLICE_BYTES_MAX};
 use crate::service::error::CallError;
 use crate::service::schemas::decoding::{CHUNK_BYTES_DEFAULT, CHUNK_TIME_MAX, DecodedRecord};
-use crate::service::{Isolation, Service};
 
 /// The result of one step in a lane.
 pub(super) struct Step {
@@ -36,7 +37,7 @@ impl Matches {
     }
 }
 
-impl Service {
+impl CursorService {
     pub(super) async fn step_forward(
         &self,
         scan: Scan<'_>,
@@ -135,6 +136,7 @@ impl Service {
         matches: &mut Matches,
     ) -> Result<(), CallError> {
         let chunk = self
+            .schema_service
             .decode_chunk(scan.principal, scan.decoder, &cursor.topic, unread, CHUNK_BYTES_DEFAULT)
             .await?;
         matches.scanned += chunk.records.len() as u64;
@@ -151,7 +153,11 @@ impl Service {
     /// Returns the offset after the last record before `end`, or 0 if there is none.
     async fn previous_records_end(&self, cursor: &Cursor, partition: u32, end: i64) -> Option<i64> {
         let raft_group = self.node.shared_view().placement(&cursor.topic, partition)?.group;
-        let backlog = self.measure(&[(raft_group, 0..end)], Isolation::Committed).await.pop()??;
+        let backlog = self
+            .partitions
+            .measure(&[(raft_group, 0..end)], Isolation::Committed)
+            .await
+            .pop()??;
         Some(backlog.end_offset)
     }
 }

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::env::{Clock, Tasks};
+use crate::service::invalidation::Invalidation;
 
 /// A value that covers at most this many items is computed for every request.
 const ALWAYS_CURRENT_ITEMS_MAX: usize = 100;
@@ -24,15 +25,10 @@ type Computation<T> = BoxFuture<'static, (T, usize)>;
 /// The latest value. Once it is no longer fresh, it is served for as long again while its successor
 /// is computed in the background.
 pub(super) struct Cached<T> {
-    state: Mutex<State<T>>,
+    latest: Mutex<Option<Entry<T>>>,
+    invalidation: Invalidation,
     /// Held during a computation, so that concurrent requests share one.
     computing: Arc<tokio::sync::Mutex<()>>,
-}
-
-struct State<T> {
-    latest: Option<Entry<T>>,
-    /// Values whose computation started before this time are not served.
-    valid_from: Duration,
 }
 
 struct Entry<T> {
@@ -41,14 +37,17 @@ struct Entry<T> {
     fresh_for: Duration,
 }
 
-impl<T> Default for Cached<T> {
+impl<T: Send + Sync + 'static> Default for Cached<T> {
     fn default() -> Self {
-        let state = State { latest: None, valid_from: Duration::ZERO };
-        Self { state: Mutex::new(state), computing: Arc::default() }
+        Self::new(Invalidation::default())
     }
 }
 
 impl<T: Send + Sync + 'static> Cached<T> {
+    pub(super) fn new(invalidation: Invalidation) -> Self {
+        Self { latest: Mutex::default(), invalidation, computing: Arc::default() }
+    }
+
     /// Returns a recent value, and waits for `compute` only if there is none.
     pub(super) async fn get(
         self: &Arc<Self>,
@@ -76,18 +75,18 @@ impl<T: Send + Sync + 'static> Cached<T> {
 
     /// Returns the latest value, however old.
     pub(super) fn latest(&self) -> Option<Arc<T>> {
-        self.state.lock().latest.as_ref().map(|entry| Arc::clone(&entry.value))
+        self.latest.lock().as_ref().map(|entry| Arc::clone(&entry.value))
     }
 
     /// Stops serving the latest value, and the one that is being computed.
     pub(super) fn invalidate(&self, clock: &dyn Clock) {
-        self.state.lock().valid_from = clock.monotonic();
+        self.invalidation.invalidate(clock);
     }
 
     /// Returns the value for a request at `time`, and whether it is fresh.
     fn usable_at(&self, time: Duration) -> Option<(Arc<T>, bool)> {
-        let state = self.state.lock();
-        let entry = state.latest.as_ref().filter(|entry| entry.started_at >= state.valid_from)?;
+        let latest = self.latest.lock();
+        let entry = latest.as_ref().filter(|entry| self.invalidation.is_valid(entry.started_at))?;
         let is_usable = time < entry.started_at + 2 * entry.fresh_for;
         is_usable.then(|| (Arc::clone(&entry.value), time < entry.started_at + entry.fresh_for))
     }
@@ -100,7 +99,7 @@ impl<T: Send + Sync + 'static> Cached<T> {
         let value = Arc::new(value);
         let entry = Entry { value: Arc::clone(&value), started_at, fresh_for };
         // Free the previous value, which may be large, after the lock.
-        let _previous = self.state.lock().latest.replace(entry);
+        let _previous = self.latest.lock().replace(entry);
         value
     }
 }

@@ -15,7 +15,8 @@ use tokio::sync::watch;
 use super::report::COORDINATOR_TIMEOUT;
 use crate::cluster::{GroupId, SharedView};
 use crate::groups::OFFSETS_TOPIC;
-use crate::service::{Service, is_internal};
+use crate::service::is_internal;
+use crate::service::monitoring::MonitoringService;
 
 /// The time between two samples.
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -107,7 +108,7 @@ struct Readings {
     committed: HashMap<PositionKey, u64>,
 }
 
-impl Service {
+impl MonitoringService {
     /// Takes samples forever, once the node is ready: until then its offsets jump as it catches up.
     pub(crate) async fn run_meter(self: Arc<Self>, mut ready: watch::Receiver<bool>) {
         if ready.wait_for(|is_ready| *is_ready).await.is_err() {

@@ -9,16 +9,16 @@ use highwater_proto::internal::{
 use super::meter::Meter;
 use crate::cluster::SharedView;
 use crate::groups::ObservedGroup;
-use crate::service::cluster::visible::count;
 use crate::service::groups::everywhere::state;
-use crate::service::{Service, wire_offset};
+use crate::service::monitoring::MonitoringService;
+use crate::service::{count, wire_offset};
 
 /// Timeout for this node's coordinators. One that has lost its majority may not respond.
 pub(super) const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most clients that a node lists. The rest are only counted.
 const CLIENTS_LISTED_MAX: usize = 2_000;
 
-impl Service {
+impl MonitoringService {
     /// Returns this node's statistics, of all topics, groups and clients.
     pub(crate) async fn statistics_here(&self) -> GetStatisticsResponse {
         let observed = tokio::time::timeout(COORDINATOR_TIMEOUT, self.groups.observe(|_| true));

@@ -16,9 +16,11 @@ use highwater_proto::v1;
 use super::visible::Audiences;
 use crate::cluster::{GroupId, NodeId, NodeView, SharedView, TopicView};
 use crate::groups::OFFSETS_TOPIC;
-use crate::service::groups::lag::{PartitionOffset, next_and_lag};
+use crate::service::groups::lag::next_and_lag;
 use crate::service::groups::reports::stuck_since_ms;
-use crate::service::{Backlog, Lag, Progress, Rate, Service, Total};
+use crate::service::monitoring::MonitoringService;
+use crate::service::partitions::backlog::PartitionOffset;
+use crate::service::{Backlog, Lag, Progress, Rate, Total};
 
 /// Timeout for a node's report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -210,7 +212,7 @@ impl<'a> Leaders<'a> {
     }
 }
 
-impl Service {
+impl MonitoringService {
     /// Returns a new snapshot, and the number of items that it covers.
     pub(super) async fn take_snapshot(&self) -> (Snapshot, usize) {
         let view = self.node.shared_view();
@@ -222,7 +224,7 @@ impl Service {
         let groups: BTreeMap<&str, &CoordinatedGroup> =
             groups.map(|group| (group.group.as_str(), group)).collect();
         let positions: Vec<&GroupPosition> = groups.values().flat_map(|it| &it.positions).collect();
-        leaders.counts = self.count_records(leaders.unread_ranges(&positions)).await;
+        leaders.counts = self.partitions.count_records(leaders.unread_ranges(&positions)).await;
         let timestamps = self.next_event_timestamps(&leaders, &positions).await;
         let now_ms = self.clock.wall_ms();
         let missing_groups = match leaders.missing_coordinators(&reports) {
@@ -288,7 +290,7 @@ impl Service {
         unread.truncate(TIMESTAMP_READS_MAX);
         let unread = unread.into_iter().map(|(next, _, it)| (next, (&*it.topic, it.partition)));
         let unread = unread.collect();
-        timestamps.extend(self.read_timestamps(unread, TIMESTAMP_TIMEOUT).await);
+        timestamps.extend(self.group_service.read_timestamps(unread, TIMESTAMP_TIMEOUT).await);
         timestamps
     }
 }

@@ -13,7 +13,8 @@ use super::{ClientStatistics, GroupStatistics, NodeStatistics, Throughput, Topic
 use crate::access::{Access, Principal, Resource};
 use crate::cluster::{NodeId, TopicView};
 use crate::groups::{dead_letter_topic_of, is_dead_letter_topic};
-use crate::service::{Backlog, Progress, Rate, Service, Total, is_internal};
+use crate::service::monitoring::MonitoringService;
+use crate::service::{Backlog, Progress, Rate, Total, is_internal};
 
 /// The most users whose statistics are kept with a snapshot.
 const AUDIENCES_MAX: usize = 32;
@@ -119,14 +120,14 @@ impl Statistics {
     }
 }
 
-impl Service {
+impl MonitoringService {
     /// Returns what `principal` may see of a snapshot.
     pub(super) fn visible_statistics(
         &self,
         principal: &Principal,
         snapshot: &Snapshot,
     ) -> Arc<Statistics> {
-        let access = self.access();
+        let access = self.authorizer.access();
         let is_known =
             |it: &&Audience| it.principal == *principal && Arc::ptr_eq(&it.access, &access);
         if let Some(known) = snapshot.audiences.lock().iter().find(is_known) {
@@ -143,8 +144,9 @@ impl Service {
     }
 
     fn filter_snapshot(&self, principal: &Principal, snapshot: &Snapshot) -> Statistics {
-        let mut is_visible = self.topic_filter(principal);
-        let groups = snapshot.groups.iter().filter(|it| self.may_list_group(principal, &it.name));
+        let mut is_visible = self.authorizer.topic_filter(principal);
+        let groups =
+            snapshot.groups.iter().filter(|it| self.authorizer.may_list_group(principal, &it.name));
         let mut groups: Vec<GroupStatistics> = groups.cloned().collect();
         let mut readers: HashMap<String, Vec<(usize, Backlog)>> = HashMap::new();
         for (at, group) in groups.iter_mut().enumerate() {
@@ -161,8 +163,9 @@ impl Service {
             (group.tracks_dead_letters(), !is_stuck, Reverse(lag.known), lag.complete().is_some())
         });
 
-        let may_see =
-            |it: &&TopicStatistics| self.may_see(principal, Resource::Topic(&it.topic.name));
+        let may_see = |it: &&TopicStatistics| {
+            self.authorizer.may_see(principal, Resource::Topic(&it.topic.name))
+        };
         let mut topics: Vec<TopicStatistics> =
             snapshot.topics.iter().filter(may_see).cloned().collect();
         let mut totals = Totals::default();
@@ -182,11 +185,11 @@ impl Service {
 
         let all_topics = snapshot.topics.iter().filter(|it| !is_internal(&it.topic.name)).count();
         let sees_all = totals.topics == all_topics && groups.len() == snapshot.groups.len();
-        let sees_cluster = self.may_see(principal, Resource::Cluster);
+        let sees_cluster = self.authorizer.may_see(principal, Resource::Cluster);
         let clients = snapshot.clients.iter();
         let clients = clients.filter(|it| sees_cluster || it.user == principal.name());
         let names = topics.iter().map(|it| it.topic.name.as_str()).collect();
-        let of_queues = self.dead_letter_queues(principal, &names);
+        let of_queues = self.queue_service.dead_letter_queues(principal, &names);
         let dead_letters = topics.iter().filter(|it| {
             is_dead_letter_topic(&it.topic.name) || of_queues.contains_key(it.topic.name.as_str())
         });

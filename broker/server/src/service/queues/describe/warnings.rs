@@ -10,16 +10,19 @@ use super::{Detail, summarize, total_counts};
 use crate::access::{Principal, Resource};
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{QueueOrder, QueueRetention, QueueView};
-use crate::service::Service;
+use crate::service::queues::QueueService;
 
 /// The most queues that get a health notice of one kind.
 const NOTICES_MAX: usize = 20;
 
-impl Service {
+impl QueueService {
     fn visible_queues_of(&self, principal: &Principal, topic: &str) -> Vec<Arc<QueueView>> {
         let view = self.node.shared_view();
         let queues = view.topics.get(topic).into_iter().flat_map(|it| view.queues.of_topic(&it.id));
-        queues.filter(|it| self.may_see(principal, Resource::Queue(&it.name))).cloned().collect()
+        queues
+            .filter(|it| self.authorizer.may_see(principal, Resource::Queue(&it.name)))
+            .cloned()
+            .collect()
     }
 
     /// Describes what adding partitions to `topic` does to its queues.
@@ -86,7 +89,7 @@ impl Service {
         unwritten: &[(String, u64)],
     ) -> Vec<String> {
         let view = self.node.shared_view();
-        let is_visible = |queue: &str| self.may_see(principal, Resource::Queue(queue));
+        let is_visible = |queue: &str| self.authorizer.may_see(principal, Resource::Queue(queue));
         let stuck =
             unwritten.iter().filter(|(queue, _)| is_visible(queue)).map(|(queue, count)| {
                 format!(

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::{Part, SchemaSource};
 use crate::access::Principal;
-use crate::service::Service;
+use crate::service::schemas::SchemaService;
 
 /// The most schemas in one chunk, which keeps them all in memory.
 const CHUNK_SCHEMAS_MAX: usize = 64;
@@ -106,7 +106,7 @@ impl Resolution {
     }
 }
 
-impl Service {
+impl SchemaService {
     /// Resolves the schemas of the first records, and returns how many records they cover. Data
     /// that is not known to have a schema gets no entry.
     pub(super) async fn resolve_schemas(
@@ -187,10 +187,11 @@ impl Service {
         let is_of_topic = self.schemas.is_in_subject(key, topic_subject);
         let registration =
             if is_of_topic { Registration::ForTopic } else { Registration::Elsewhere };
-        let subject = match is_of_topic && self.may_read_subject(principal, topic_subject) {
-            true => Some(topic_subject.into()),
-            false => self.any_readable_subject(principal, decoder, key),
-        };
+        let subject =
+            match is_of_topic && self.authorizer.may_read_subject(principal, topic_subject) {
+                true => Some(topic_subject.into()),
+                false => self.any_readable_subject(principal, decoder, key),
+            };
         let Some(subject) = subject else {
             let why = format!("needs a permission on a subject that has schema {id}");
             return Resolution { schema: Err(why), registration };
@@ -216,7 +217,7 @@ impl Service {
         if now >= cache.expires_at || cache.subjects.len() >= CACHED_KEYS_MAX {
             *cache = SubjectCache { subjects: HashMap::new(), expires_at: now + SUBJECTS_AGE_MAX };
         }
-        let may_read = |subject: &Arc<str>| self.may_read_subject(principal, subject);
+        let may_read = |subject: &Arc<str>| self.authorizer.may_read_subject(principal, subject);
         if let Some(cached) = cache.subjects.get(&key)
             && cached.as_ref().is_none_or(may_read)
         {

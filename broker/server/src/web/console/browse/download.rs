@@ -70,11 +70,13 @@ pub(in crate::web::console) async fn download(
         "csv" => ("text/csv; charset=utf-8", "partition,offset,time,key,value,headers\r\n"),
         _ => return Err(HttpError::invalid("format", "must be ndjson or csv")),
     };
-    let described = web.service.get_topic(&caller.principal, &topic).await?;
+    let described = web.service.partitions().get_topic(&caller.principal, &topic).await?;
     let query = EventQuery::read(&described, &parameters, web.service.clock.wall_ms())?;
     let mut cursor = query.cursor(&web, &caller).await?;
     let returned = match query.state {
-        Some(_) => Some(web.service.returned_letters(&caller.principal, &topic).await?),
+        Some(_) => {
+            Some(web.service.dead_letters().returned_letters(&caller.principal, &topic).await?)
+        }
         None => None,
     };
     let permit = Arc::clone(&web.downloads.0).try_acquire_owned().map_err(|_| {

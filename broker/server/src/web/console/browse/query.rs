@@ -133,7 +133,7 @@ impl<'a> EventQuery<'a> {
             Start::Oldest => positions::start(),
             Start::TimeMs(time_ms) => positions::at_time(*time_ms),
         };
-        Ok(web.service.cursor(&caller.principal, name, self.partition, position).await?)
+        Ok(web.service.cursors().open(&caller.principal, name, self.partition, position).await?)
     }
 
     /// Reads up to `records_max` events from `from`. A query by state needs `returned`.
@@ -162,8 +162,10 @@ impl<'a> EventQuery<'a> {
             (self.state.is_none() || self.state == state()) && self.filter.matches(record)
         };
         let (service, principal) = (&web.service, &caller.principal);
-        let mut page =
-            service.page(principal, &from, direction, bounds, &self.decoder, &matches).await?;
+        let mut page = service
+            .cursors()
+            .page(principal, &from, direction, bounds, &self.decoder, &matches)
+            .await?;
         if let (Some(returned), ScanDirection::Backward) = (waiting, direction) {
             let mut positions = page.cursor.next.iter();
             page.is_exhausted |= positions.all(|(at, next)| *next <= returned.next_waiting(*at, 0));

@@ -283,7 +283,7 @@ impl Broker {
         let mut serving = self.serving.lock();
         match admin_socket {
             Ok(socket) => {
-                serving.push(self.tasks.spawn(serve_administrators(self.servers.clone(), socket)))
+                serving.push(self.tasks.spawn(self.servers.clone().serve_administrators(socket)))
             }
             // Some file systems do not support sockets.
             Err(error) => tracing::warn!(
@@ -293,7 +293,7 @@ impl Broker {
         }
         for (name, socket) in sockets.clients {
             let servers = self.servers.clone();
-            serving.push(self.tasks.spawn(serve_clients(servers, name, socket)));
+            serving.push(self.tasks.spawn(servers.serve_clients(name, socket)));
         }
         for (name, socket) in sockets.kafka {
             let (service, limits) = (Arc::clone(service), self.servers.limits());
@@ -399,18 +399,6 @@ impl Broker {
         if tokio::time::timeout(CLOSE_TIMEOUT, self.tasks.finished()).await.is_err() {
             tracing::warn!("some tasks did not stop in time");
         }
-    }
-}
-
-async fn serve_clients(servers: Servers, listener: String, socket: TcpListener) {
-    if let Err(error) = servers.serve_clients(&listener, socket).await {
-        tracing::error!(listener, %error, "a client listener stopped");
-    }
-}
-
-async fn serve_administrators(servers: Servers, socket: UnixListener) {
-    if let Err(error) = servers.serve_administrators(socket).await {
-        tracing::error!(%error, "the admin socket listener stopped");
     }
 }
 

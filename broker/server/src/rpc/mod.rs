@@ -24,6 +24,7 @@ mod preface;
 mod produce;
 mod produce_stream;
 mod queues;
+mod reflection;
 mod registry;
 mod responder;
 mod response_memory;
@@ -64,6 +65,7 @@ use listener_context::ListenerContext;
 use methods::Admission;
 use observe::Observer;
 use preface::HTTP2;
+use reflection::with_reflection;
 use serve::serve;
 
 /// The HTTP/2 receive window of one stream.
@@ -184,27 +186,18 @@ impl Servers {
         self.is_serving.send_if_modified(changes);
     }
 
-    /// Serves the client listener with this name until shutdown. Fails if the reflection service
-    /// cannot be built.
-    pub(crate) async fn serve_clients(
-        self,
-        listener: &str,
-        socket: TcpListener,
-    ) -> Result<(), tonic_reflection::server::Error> {
-        let tls = self.tls.clients.clone().filter(|_| !self.service.config.is_plain(listener));
+    /// Serves the client listener with this name until shutdown.
+    pub(crate) async fn serve_clients(self, listener: String, socket: TcpListener) {
+        let tls = self.tls.clients.clone().filter(|_| !self.service.config.is_plain(&listener));
         let sockets = accept_clients(socket, self.limits(), tls, HTTP2);
-        let handler = self.client_services(listener)?;
+        let handler = self.client_services(&listener);
         let limits = self.service.config.limits.streams_per_connection;
         let limits = Http2Limits::new(limits, env::memory_bytes());
         serve(sockets, handler, limits, self.service.tasks.clone(), self.closing).await;
-        Ok(())
     }
 
     /// Builds the client-facing services for the listener with this name.
-    fn client_services(
-        &self,
-        listener: &str,
-    ) -> Result<CallHandler, tonic_reflection::server::Error> {
+    fn client_services(&self, listener: &str) -> CallHandler {
         let context = ListenerContext::new(Arc::clone(&self.service), listener);
         let mut calls = Calls::new(MESSAGE_BYTES_MAX);
         produce::register_methods(&mut calls, &context);
@@ -224,19 +217,11 @@ impl Servers {
         let services = calls.methods.services();
         let health =
             HealthServer::new(HealthReporter { is_serving: self.is_serving.subscribe(), services });
-        // The generated servers in `others` handle these.
+        // tonic's generated servers handle these.
         calls.methods.add("/grpc.health.v1.Health/Check", true).admit(Admission::Open);
         calls.methods.add("/grpc.health.v1.Health/Watch", false).admit(Admission::Open);
         calls.methods.add("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", false);
         calls.methods.add("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", false);
-        let reflection = || {
-            tonic_reflection::server::Builder::configure()
-                .register_encoded_file_descriptor_set(highwater_proto::PUBLIC_DESCRIPTORS)
-                .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        };
-        let others = Routes::new(health)
-            .add_service(reflection().build_v1()?)
-            .add_service(reflection().build_v1alpha()?);
         let methods = Arc::new(calls.methods.clone());
         let observer = Observer {
             metrics: Arc::clone(&self.service.metrics),
@@ -244,7 +229,8 @@ impl Servers {
             traces: Arc::clone(&self.service.traces),
             methods: Arc::clone(&methods),
         };
-        Ok(observer.instrument(with_authentication(context, methods, calls.into_handler(others))))
+        let handler = with_reflection(calls.into_handler(Routes::new(health)));
+        observer.instrument(with_authentication(context, methods, handler))
     }
 
     /// Serves other nodes until shutdown.

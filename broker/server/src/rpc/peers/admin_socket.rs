@@ -56,11 +56,8 @@ struct Router {
 }
 
 impl Servers {
-    /// Serves the admin socket until shutdown. Fails if the reflection service cannot be built.
-    pub(crate) async fn serve_administrators(
-        self,
-        socket: UnixListener,
-    ) -> Result<(), tonic_reflection::server::Error> {
+    /// Serves the admin socket until shutdown.
+    pub(crate) async fn serve_administrators(self, socket: UnixListener) {
         let configured = self.service.config.admin_socket();
         let absolute = std::path::absolute(&configured).ok();
         let path = absolute.filter(|path| path.as_os_str().len() <= PATH_BYTES_MAX);
@@ -69,8 +66,8 @@ impl Servers {
             service: Arc::clone(&self.service),
             dialer: Dialer::new(self.tls.nodes.clone(), self.service.tasks.clone()),
             closing: self.closing.clone(),
-            local: self.client_services(FORWARDING_LISTENER)?,
-            untargeted: self.client_services(&listener)?,
+            local: self.client_services(FORWARDING_LISTENER),
+            untargeted: self.client_services(&listener),
         };
         let handler: CallHandler = Arc::new(move |request| match router.route(request) {
             Ok(response) => response,
@@ -82,7 +79,6 @@ impl Servers {
         let limits = self.service.config.limits.streams_per_connection;
         let limits = Http2Limits::new(limits, crate::env::memory_bytes());
         serve(sockets.boxed(), handler, limits, self.service.tasks.clone(), self.closing).await;
-        Ok(())
     }
 
     /// Wraps the internal services so that they also serve calls forwarded from other nodes' admin
@@ -92,13 +88,7 @@ impl Servers {
         internal: CallHandler,
         in_flight: Arc<InFlight>,
     ) -> CallHandler {
-        let local = match self.client_services(FORWARDING_LISTENER) {
-            Ok(local) => local,
-            Err(error) => {
-                tracing::error!(%error, "cannot serve calls from other nodes' admin sockets");
-                return internal;
-            }
-        };
+        let local = self.client_services(FORWARDING_LISTENER);
         let service = Arc::clone(&self.service);
         let connection = Connection::for_admin_socket(in_flight);
         Arc::new(move |mut request| {

@@ -1,10 +1,11 @@
 //! ListOffsets.
 
+use futures::future::join_all;
+
 use super::fetch::read_isolation;
 use super::topic_key::{partition_number, read_topic_name};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
-use crate::join::join_all;
 use crate::service::{FoundOffset, Isolation, OffsetQuery, wire_offset};
 
 /// The special timestamps of ListOffsets.

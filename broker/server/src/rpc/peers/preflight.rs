@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::future::join_all;
 use highwater_proto::internal::NodeImage;
 
 use super::dial::Dialer;
@@ -10,7 +11,6 @@ use super::probe::{PeerReport, ProbeError};
 use crate::cluster::{FEATURE_LEVEL, StartError};
 use crate::config::{Config, InternalTlsMode, TlsStage};
 use crate::env::Tasks;
-use crate::join::join_all;
 use crate::net::NodeTls;
 
 type Outcome = Result<PeerReport, ProbeError>;

@@ -99,7 +99,7 @@ async fn unfinished(
     };
     let lists = [list(&[Stuck]), list(&[DeadLettering, Delayed, Ready]), list(&[InFlight])];
     let mut messages = Vec::new();
-    for page in crate::join::join_all(lists).await {
+    for page in futures::future::join_all(lists).await {
         messages.extend(page?.messages);
     }
     messages.truncate(ROWS_MAX);

@@ -1,7 +1,8 @@
 //! Consumer groups reveal and change only the topics that the caller has permission for.
 //!
 //! Every group here reads `orders` and `salaries`. Two tests run each operation of each protocol as
-//! each combination of permissions, and compare the outcome with the rules in `docs/reference/permissions.md`.
+//! each combination of permissions, and compare the outcome with the rules in
+//! `docs/reference/permissions.md`.
 
 mod console;
 mod kafka;

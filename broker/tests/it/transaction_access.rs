@@ -1,4 +1,5 @@
-//! Permissions, audit records and quotas of transactions, as `docs/reference/permissions.md` states them.
+//! Permissions, audit records and quotas of transactions, as `docs/reference/permissions.md` states
+//! them.
 
 pub(crate) mod producer;
 

@@ -1,4 +1,5 @@
-//! Dispatch and shared helpers for `broker-cli backup`. `docs/guides/backups.md` states the guarantees.
+//! Dispatch and shared helpers for `broker-cli backup`. `docs/guides/backups.md` states the
+//! guarantees.
 
 mod create;
 mod inspect;

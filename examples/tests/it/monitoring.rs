@@ -97,8 +97,8 @@ fn page(path: &str) -> String {
     pages.pop().expect("the page exists").text
 }
 
-/// Returns the series listed in `docs/reference/metrics.md`. A broker test compares that list with the
-/// metrics served.
+/// Returns the series listed in `docs/reference/metrics.md`. A broker test compares that list with
+/// the metrics served.
 fn documented() -> BTreeSet<String> {
     let mut known: BTreeSet<String> = BUILT_IN_SERIES.map(ToOwned::to_owned).into();
     for row in page("docs/reference/metrics.md").lines().filter_map(|line| line.strip_prefix("| `"))

@@ -3,7 +3,7 @@
 //!
 //! [`machine`] holds the rules, and [`driver`] runs them on the leader of each partition that has
 //! queues. [`Queues`] starts the drivers, and gives `service/` a [`QueuePartition`] to call. The
-//! durable state is in `replica/queues.rs`, and the definitions are in `cluster/queues.rs`.
+//! durable state is in `replica/state/queues.rs`, and the definitions are in `cluster/view/queues.rs`.
 
 mod acquire;
 mod dead_letters;

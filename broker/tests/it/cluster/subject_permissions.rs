@@ -1,5 +1,5 @@
-//! Permissions and audit records of the schema registry on three nodes, as `docs/reference/permissions.md`
-//! states them.
+//! Permissions and audit records of the schema registry on three nodes, as
+//! `docs/reference/permissions.md` states them.
 
 use highwater_client::schema::{
     Compatibility, Definition, Reference, SchemaKey, SchemaType, Schemas, SettingsChange,

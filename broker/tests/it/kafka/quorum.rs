@@ -1,4 +1,4 @@
-//! DescribeQuorum on one node. `cluster/quorum.rs` covers followers.
+//! DescribeQuorum on one node. `cluster/membership/quorum.rs` covers followers.
 
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};

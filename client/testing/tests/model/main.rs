@@ -1,5 +1,6 @@
 //! A seeded model test of workers: each seed draws a worker's options, its handlers' behaviour and
-//! its deployments, runs them against a real broker, and checks the guarantees of docs/guides/rust.md.
+//! its deployments, runs them against a real broker, and checks the guarantees of
+//! docs/guides/rust.md.
 //!
 //! | module | role |
 //! | --- | --- |

@@ -1,7 +1,7 @@
 //! Simulated membership changes.
 //!
 //! This module models the metadata group's placement of the partitions, and the parts of the
-//! reconciler and `cluster::reassignment` that act on it. The individual steps come from the
+//! reconciler and `cluster::placement::reassignment` that act on it. The individual steps come from the
 //! broker's real code.
 
 use std::collections::{BTreeMap, BTreeSet};

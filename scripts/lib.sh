@@ -119,7 +119,7 @@ clean_up() {
         if runs "$node"; then kill -9 "$(cat "$work/node$node.pid")" 2>/dev/null || true; fi
         wait "${waiter[$node]}" 2>/dev/null || true
     done
-    if [ "$status" -ne 0 ] && [ "$status" -ne 130 ]; then
+    if [ "$status" -ne 0 ] && [ "$status" -ne 77 ] && [ "$status" -ne 130 ]; then
         for node in "${nodes[@]}"; do
             [ -f "$work/node$node.log" ] || continue
             say "--- last lines of node $node"

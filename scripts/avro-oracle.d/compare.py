@@ -119,6 +119,8 @@ def main() -> None:
     parser.add_argument("--classpath", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--highwater", required=True, help=argparse.SUPPRESS)
     arguments = parser.parse_args()
+    if arguments.pairs < 1:
+        parser.error("--pairs must be at least 1")
 
     source = str(Path(__file__).with_name("Oracle.java"))
     java = Side(["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-cp", arguments.classpath, source])

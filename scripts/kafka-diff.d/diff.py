@@ -111,6 +111,8 @@ def played(name, side):
     except Exception:  # noqa: BLE001 - whatever it was, the other scripts go on
         print(f"{name}: {side.name} stopped the script behind {list(side.answers)[-1:]}")
         traceback.print_exc(limit=-3)
+        # Differs between the sides, so that a script which stops on both does not pass.
+        side.answers["stopped"] = side.name
     return side.answers
 
 

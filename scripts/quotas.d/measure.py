@@ -155,6 +155,8 @@ class Measurement:
     def run(self) -> bool:
         words = self.arguments.words or [""]
         cases = [it for it in all_cases() if any(w in f"{it.limit} {it.name}" for w in words)]
+        if not cases:
+            raise SystemExit(f"no case matches {' '.join(words)}")
         operator = self.add_user("operator", "admin cluster")
         self.admin("auth", "on")
         self.fill_topics(operator)

@@ -69,6 +69,7 @@ fn scrub_reports_every_flipped_bit_and_continues() {
 fn reads_stay_intact_during_retention_truncation_and_recycling() {
     let dir = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
+    let can_recycle = disk.free_bytes_if_unreservable(dir.path()).unwrap().is_none();
     let options = LogOptions { segment_bytes: 16 << 10, ..options() };
     let mut log = Log::create(disk, &dir.path().join("log"), START, options).unwrap();
     let done = AtomicBool::new(false);
@@ -129,7 +130,7 @@ fn reads_stay_intact_during_retention_truncation_and_recycling() {
         log.truncate_prefix(log.last_index()).unwrap();
         recycled += u32::from(log.active.segment.header.recycled);
     }
-    assert!(recycled > 0);
+    assert_eq!(recycled > 0, can_recycle);
 }
 
 #[test]

@@ -16,7 +16,6 @@ pub mod error;
 pub mod fingerprint;
 mod ids;
 pub mod internal_topics;
-pub mod join;
 mod locks;
 pub mod metrics;
 pub mod open_files;

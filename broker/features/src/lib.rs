@@ -14,7 +14,7 @@ pub mod schemas;
 pub mod transactions;
 
 use highwater_broker_core::{
-    access, budget, cluster, env, error, internal_topics, join, metrics, replica, time,
+    access, budget, cluster, env, error, internal_topics, metrics, replica, time,
 };
 
 /// Tests use the same allocator as the binary. With the C library's, the simulator spends a third

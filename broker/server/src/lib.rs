@@ -16,7 +16,7 @@ mod traces;
 mod web;
 
 use highwater_broker_core::{
-    access, budget, cluster, env, error, fingerprint, internal_topics, join, metrics, replica, time,
+    access, budget, cluster, env, error, fingerprint, internal_topics, metrics, replica, time,
 };
 use highwater_broker_features::{groups, queues, schedules, schemas, transactions};
 

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::{GetFoundingStateRequest, GetMembersRequest, GetMembersResponse};
 
 use super::NodeId;
 use super::membership::majority::GET_MEMBERS_LEVEL;
 use super::node::Node;
-use crate::join::join_all;
 
 /// How long a node has to respond to a health check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

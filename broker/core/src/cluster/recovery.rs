@@ -13,6 +13,7 @@ pub(super) mod replacement;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::epochs::RECOVERY_STEP;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{Fence, GetCopiesRequest, ReassignPartition, RecoverGroupRequest};
@@ -26,7 +27,6 @@ use super::proposals::commands::command;
 use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
-use crate::join::join_all;
 use crate::replica::{Quarantine, ReplicaError};
 
 /// Timeout for a node to list its copies.

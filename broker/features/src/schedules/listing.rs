@@ -1,5 +1,6 @@
 //! Assembles a page of schedules from the lists of all partitions.
 
+use futures::future::join_all;
 use highwater_proto::internal::call_schedule_coordinator_request::Request;
 use highwater_proto::internal::{ListSchedules, ScheduleTimer};
 use highwater_proto::schedule::PAGE_MAX;
@@ -9,7 +10,6 @@ use super::validation::invalid;
 use super::{Deadline, ScheduleError, Schedules};
 use crate::cluster::require_level;
 use crate::error::BrokerError;
-use crate::join::join_all;
 
 /// The feature level from which every coordinator filters by user.
 const USER_FILTER_LEVEL: u32 = 7;

@@ -18,6 +18,7 @@ mod validation;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::join_all;
 use highwater_proto::internal::CreateSchedules;
 use highwater_proto::internal::call_schedule_coordinator_request::Request;
 use highwater_proto::partitioner::partition_for_key;
@@ -36,7 +37,6 @@ use crate::cluster::{Node, TopicView};
 use crate::coordinator::{Coordinators, InternalTopic, Now};
 use crate::env::{self, Clock, Tasks};
 use crate::error::{BrokerError, check_feature_level};
-use crate::join::join_all;
 use crate::metrics::Metrics;
 use crate::relay::RelaySender;
 

@@ -1,5 +1,6 @@
 //! Describes and lists transactional IDs, on this node or in the whole cluster.
 
+use futures::future::join_all;
 use highwater_proto::internal::call_transaction_coordinator_request::Request as PeerRequest;
 use highwater_proto::internal::call_transaction_coordinator_response::Response as PeerResponse;
 use highwater_proto::v1::TransactionDescription;
@@ -14,7 +15,6 @@ use crate::access::Resource;
 use crate::access::rights::Operation;
 use crate::coordinator::{Now, call};
 use crate::error::BrokerError;
-use crate::join::join_all;
 
 /// The most IDs in one page of a list.
 pub const PAGE_MAX: u32 = 1_000;

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::future::join_all;
+
 use super::machine::MarkerOrder;
 use super::{Dependencies, wire};
 use crate::cluster::{GroupId, NodeId, SharedView};
 use crate::error::BrokerError;
 use crate::groups::OFFSETS_TOPIC;
-use crate::join::join_all;
 use crate::replica::{Marker, OpenTransaction, PartitionHandle, with_deferred_inputs};
 
 /// How long to wait for one node. It may have stalled and lost its partitions; repeating a marker

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures::future::join_all;
 use highwater_proto::internal::{
     ConfirmFoundingRequest, Founding, FoundingMember, GetFoundingStateRequest,
     GetFoundingStateResponse, PromiseFoundingRequest,
@@ -17,7 +18,6 @@ use parking_lot::Mutex;
 use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::cluster::saved_message::SavedMessage;
 use crate::error::BrokerError;
-use crate::join::join_all;
 
 /// The highest feature level that this version supports. A new cluster starts at the lowest level
 /// among its seeds.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::{
     GetMembersRequest, GetMembersResponse, GetPartitionsRequest, GroupMember, GroupMembers,
 };
@@ -15,7 +16,6 @@ use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 use crate::cluster::view::PartitionView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
-use crate::join::join_all;
 use crate::replica::{Members, PartitionHandle};
 
 /// The feature level from which every node supports `GetMembers`.

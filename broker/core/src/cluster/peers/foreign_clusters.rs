@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::GetFoundingStateRequest;
 
 use crate::cluster::node::Node;
-use crate::join::join_all;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of addresses queried per poll.

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::{
     FoundingMember, GetFoundingStateRequest, GetFoundingStateResponse,
 };
 
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
-use crate::join::join_all;
 
 /// Initial and maximum backoff between searches. A restart with unchanged addresses usually
 /// reconnects before the first search.

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::join_all;
 use futures::{StreamExt, stream};
 
 use crate::cluster::metadata::Metadata;
@@ -13,7 +14,6 @@ use crate::cluster::node::Node;
 use crate::cluster::placement::{self, Loads};
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
-use crate::join::join_all;
 
 /// Delay between leadership transfers, to spread out elections and client redirects.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(100);

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{ForgetTopics, GetFoundingStateRequest};
 use litemap::LiteMap;
@@ -14,7 +15,6 @@ use litemap::LiteMap;
 use super::commands::command;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
-use crate::join::join_all;
 
 /// Minimum age at which a tombstone may expire. No `CreateTopic` is retried for this long.
 pub(crate) const TOMBSTONE_AGE_MIN: Duration = Duration::from_secs(3_600);

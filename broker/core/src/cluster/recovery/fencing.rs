@@ -8,13 +8,13 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::{Fence, GetFoundingStateResponse, PeerBatch};
 use highwater_storage::StorageError;
 
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
-use crate::join::join_all;
 
 /// Timeout for a state request. A peer that drops packets delays this node's startup by this long.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);

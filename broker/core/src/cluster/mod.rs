@@ -43,7 +43,7 @@ pub use placement::replication::{
     CONCURRENT_PROPOSALS_MAX, FAULT_TOLERANT_REPLICAS, ReassignError, ReplicaSet,
 };
 pub use placement::throttle::{RATE_KEYS, ReplicationRates};
-pub use proposals::commands::{check_partitions, command, require_level};
+pub use proposals::commands::{check_partitions, command};
 pub use registry::check_service_name;
 #[expect(deprecated, reason = "names of the first release are still names")]
 pub use registry::{Lease, Registry, Service, ServiceInstances};

@@ -8,8 +8,7 @@ use highwater_proto::v1::{self, ScheduleState};
 
 use super::validation::invalid;
 use super::{Deadline, ScheduleError, Schedules};
-use crate::cluster::require_level;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, check_feature_level};
 
 /// The feature level from which every coordinator filters by user.
 const USER_FILTER_LEVEL: u32 = 7;
@@ -71,7 +70,11 @@ impl Schedules {
     ) -> Result<v1::ScheduleServiceListResponse, ScheduleError> {
         let start = check(&mut request)?;
         if !user.is_empty() {
-            require_level(USER_FILTER_LEVEL, self.context.node.shared_view().feature_level)?;
+            check_feature_level(
+                "filtering schedules by user",
+                USER_FILTER_LEVEL,
+                self.context.node.shared_view().feature_level,
+            )?;
         }
         let (partitions, limit) = (self.partitions().await?, request.limit as usize);
         let (mut page, mut next) = (Vec::new(), Some(start).filter(|it| it.partition < partitions));

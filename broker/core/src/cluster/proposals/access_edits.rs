@@ -4,11 +4,11 @@ use highwater_proto::internal::edit_access::Edit;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{EditAccess, RightImage};
 
-use super::commands::{command, require_level};
+use super::commands::command;
 use crate::access::rights::is_native_type;
 use crate::cluster::metadata::CHECKED_COMMANDS_LEVEL;
 use crate::cluster::node::Node;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, check_feature_level};
 
 /// The feature level that rules on queues and subjects need.
 const NATIVE_RULES_LEVEL: u32 = 6;
@@ -27,7 +27,11 @@ impl Node {
         self.confirm_metadata().await?;
         let (_, change) = self.shared_view().access.edited(&edit)?;
         if change.rights.iter().any(|rule| is_native_type(rule.kind)) {
-            require_level(NATIVE_RULES_LEVEL, self.feature_level())?;
+            check_feature_level(
+                "this type of permission",
+                NATIVE_RULES_LEVEL,
+                self.feature_level(),
+            )?;
         }
         let removed_rules = change.removed_rights.clone();
         self.propose_metadata(command(Command::ChangeAccess(change))).await?;

@@ -470,11 +470,7 @@ fn check_level(
     needed: fn(&Command) -> u32,
     cluster: u32,
 ) -> Result<(), BrokerError> {
-    require_level(command.command.as_ref().map_or(0, needed), cluster)
-}
-
-/// Fails with `NOT_READY` if an operation needs a higher feature level than `cluster`.
-pub fn require_level(needed: u32, cluster: u32) -> Result<(), BrokerError> {
+    let needed = command.command.as_ref().map_or(0, needed);
     check_feature_level("this operation", needed, cluster.max(1))
 }
 

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, Stream};
 use highwater_proto::batch::LARGE_MESSAGE_BYTES_MAX;
+use highwater_transport::any_message::{AnyMessage, RawCodec};
 use highwater_transport::grpc;
 use prost::Message;
 use tonic::body::Body;
@@ -21,7 +22,6 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
-use super::any_message::{AnyMessage, RawCodec};
 use super::methods::{Method, Methods};
 use super::{large_messages, response_memory};
 

@@ -5,7 +5,6 @@
 
 mod access;
 mod acls;
-mod any_message;
 mod ask;
 mod backup;
 mod calls;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_proto::{internal, v1};
+use highwater_transport::any_message::{AnyMessage, RawCodec};
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use prost::Message;
@@ -22,7 +23,6 @@ use super::{node_methods, sender};
 use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::error::BrokerError;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
-use crate::rpc::any_message::{AnyMessage, RawCodec};
 use crate::rpc::status::status as status_of;
 use crate::service::produce_timeout;
 

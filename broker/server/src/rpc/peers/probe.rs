@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater_proto::internal::{GetFoundingStateRequest, GetFoundingStateResponse, NodeImage};
 use highwater_proto::v1::AuthState;
+use highwater_transport::any_message::{AnyMessage, RawCodec};
 use http::uri::PathAndQuery;
 use prost::Message;
 use tonic::client::Grpc;
@@ -18,7 +19,6 @@ use super::failures::{format_with_causes, tls_error, was_not_sent};
 use super::node_methods;
 use crate::cluster::{NodeId, SharedView};
 use crate::config::TlsStage;
-use crate::rpc::any_message::{AnyMessage, RawCodec};
 
 const TLS_STAGE: &str = "highwater-internal-tls";
 const CLUSTER_LEVEL: &str = "highwater-cluster-feature-level";

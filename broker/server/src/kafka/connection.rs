@@ -116,7 +116,7 @@ impl Connection {
                 io::ErrorKind::InvalidData => {
                     let (client_id, request) = (&*self.client_id, self.latest);
                     let rejection = Rejection { host, client_id, request, error: &error };
-                    self.kafka.rejection_log.log(self.kafka.service.clock.monotonic(), rejection);
+                    rejection.log(&self.kafka.rejection_log);
                 }
                 _ => tracing::debug!(host, %error, "a Kafka client's connection was lost"),
             }

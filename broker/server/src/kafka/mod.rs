@@ -49,12 +49,11 @@ use tokio::sync::watch;
 use crate::access::Principal;
 use crate::config::{DEFAULT_LISTENER, KAFKA_PREFIX};
 use crate::net::{
-    Certificates, ConnectionLimits, ConnectionSlot, InFlight, ProtocolStart, accept_clients,
-    serve_each,
+    Certificates, ConnectionLimits, ConnectionSlot, InFlight, LogThrottle, ProtocolStart,
+    accept_clients, serve_each,
 };
 use crate::service::{NodeId, NodeView, PublishCache, QueuePosition, Service, ShareConnection};
 use connection::Connection;
-use rejection_log::RejectionLog;
 
 /// The start of a Kafka connection. Java clients send no ALPN protocol; clients that do must send
 /// `kafka`.
@@ -78,7 +77,7 @@ pub(crate) struct Kafka {
     /// Whether the connection may carry passwords and tokens.
     accepts_secrets: bool,
     /// Shared by the listener's connections.
-    rejection_log: Arc<RejectionLog>,
+    rejection_log: Arc<LogThrottle>,
 }
 
 /// Per-connection state that is valid for one principal only.
@@ -112,13 +111,14 @@ pub(crate) async fn serve(
 ) {
     let tls = certificates.clients.filter(|_| !service.config.is_plain(&listener));
     let caller = Principal::anonymous();
+    let rejection_log = Arc::new(LogThrottle::new(Arc::clone(&service.clock)));
     let kafka = Arc::new(Kafka {
         service,
         listener,
         caller,
         session: Arc::default(),
         accepts_secrets: false,
-        rejection_log: Arc::default(),
+        rejection_log,
     });
     let shutdown = closing.clone();
     let serve = |(info, socket)| {

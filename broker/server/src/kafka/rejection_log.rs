@@ -4,11 +4,10 @@
 //! lost connection. This log line is how an operator finds the client.
 
 use std::io;
-use std::time::Duration;
 
 use super::apis;
 use super::request::ApiVersion;
-use crate::net::KeyedLogThrottle;
+use crate::net::LogThrottle;
 
 /// Longer client IDs are truncated.
 const CLIENT_ID_BYTES_MAX: usize = 128;
@@ -44,18 +43,13 @@ pub(super) struct Rejection<'a> {
     pub(super) error: &'a io::Error,
 }
 
-/// Logs each distinct rejection once a minute, because clients reconnect and retry.
-#[derive(Debug, Default)]
-pub(super) struct RejectionLog {
-    throttle: KeyedLogThrottle,
-}
-
-impl RejectionLog {
-    pub(super) fn log(&self, now: Duration, rejection: Rejection<'_>) {
-        let Rejection { host, client_id, request, error } = rejection;
+impl Rejection<'_> {
+    /// Logs each distinct rejection once a minute, because clients reconnect and retry.
+    pub(super) fn log(self, throttle: &LogThrottle) {
+        let Self { host, client_id, request, error } = self;
         let client_id = &client_id[..client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX)];
         let key = format!("{host} {request:?} {error} {client_id}");
-        let Some(times) = self.throttle.count(now, &key) else { return };
+        let Some(times) = throttle.count(&key) else { return };
         // `client_id` is recorded as a string field, which is quoted and escaped.
         let Some(ApiVersion { key, version }) = request else {
             tracing::info!(host, client_id, times, %error, "a Kafka client's connection was closed");

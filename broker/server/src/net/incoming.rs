@@ -18,7 +18,7 @@ use super::clients::ClientListing;
 use super::connection_slots::ConnectionSlot;
 use super::in_flight::{ByteBudget, InFlight};
 use super::large_requests::{LargeRequests, RequestGate};
-use super::single_log_throttle::LogThrottle;
+use super::log_throttle::LogThrottle;
 use super::tls::{ClientTls, NodeTls, TLS_HANDSHAKE_RECORD};
 use super::wire::PlainOrTls;
 use crate::access::password_cache::Fingerprint;

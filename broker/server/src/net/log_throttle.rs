@@ -1,9 +1,12 @@
 //! Limits repeated log messages without hiding distinct ones.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+
+use crate::env::Clock;
 
 /// The shortest time between two log lines with the same key.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -12,8 +15,9 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const KEYS_MAX: usize = 1_024;
 
 /// Lets one log line a minute through for each key.
-#[derive(Debug, Default)]
-pub(crate) struct KeyedLogThrottle {
+#[derive(Debug)]
+pub(crate) struct LogThrottle {
+    clock: Arc<dyn Clock>,
     state: Mutex<State>,
 }
 
@@ -25,9 +29,9 @@ struct State {
 
 /// The occurrences of one message since it was last logged.
 #[derive(Debug, Default)]
-pub(super) struct Repeats {
+struct Repeats {
     logged_at: Option<Duration>,
-    pub(super) unlogged: u64,
+    unlogged: u64,
 }
 
 impl Repeats {
@@ -36,7 +40,7 @@ impl Repeats {
     }
 
     /// Counts an occurrence. If it should be logged, returns the number since the last line.
-    pub(super) fn count(&mut self, now: Duration) -> Option<u64> {
+    fn count(&mut self, now: Duration) -> Option<u64> {
         self.unlogged += 1;
         self.is_due(now).then(|| {
             self.logged_at = Some(now);
@@ -45,9 +49,24 @@ impl Repeats {
     }
 }
 
-impl KeyedLogThrottle {
+impl LogThrottle {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+        Self { clock, state: Mutex::default() }
+    }
+
+    /// Counts an occurrence of a message without a key, and calls `write_line` if it is due.
+    pub(crate) fn log(&self, write_line: impl FnOnce(u64)) {
+        if let Some(times) = self.count("") {
+            write_line(times);
+        }
+    }
+
     /// Counts an occurrence. If it should be logged, returns the number since the last line.
-    pub(crate) fn count(&self, now: Duration, key: &str) -> Option<u64> {
+    pub(crate) fn count(&self, key: &str) -> Option<u64> {
+        self.count_at(self.clock.monotonic(), key)
+    }
+
+    fn count_at(&self, now: Duration, key: &str) -> Option<u64> {
         let state = &mut *self.state.lock();
         if let Some(repeats) = state.by_key.get_mut(key) {
             return repeats.count(now);
@@ -65,11 +84,23 @@ impl KeyedLogThrottle {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::env::SystemClock;
+
+    #[test]
+    fn frequent_event_is_logged_once() {
+        let throttle = LogThrottle::new(Arc::new(SystemClock::new()));
+        let mut logged = Vec::new();
+        for _ in 0..1_000 {
+            throttle.log(|times| logged.push(times));
+        }
+        assert_eq!(logged, [1]);
+        assert_eq!(throttle.count_at(Duration::MAX, ""), Some(1_000));
+    }
 
     #[test]
     fn each_key_is_logged_once_a_minute_with_its_count() {
-        let throttle = KeyedLogThrottle::default();
-        let round = |now| ["a", "b", "a"].map(|key| throttle.count(now, key));
+        let throttle = LogThrottle::new(Arc::new(SystemClock::new()));
+        let round = |now| ["a", "b", "a"].map(|key| throttle.count_at(now, key));
         assert_eq!(round(Duration::ZERO), [Some(1), Some(1), None]);
         assert_eq!(round(INTERVAL / 2), [None; 3]);
         assert_eq!(round(INTERVAL), [Some(4), Some(2), None]);
@@ -77,13 +108,13 @@ mod tests {
 
     #[test]
     fn lines_and_memory_are_bounded_for_any_number_of_keys() {
-        let throttle = KeyedLogThrottle::default();
+        let throttle = LogThrottle::new(Arc::new(SystemClock::new()));
         let keys = (0..3 * KEYS_MAX).map(|key| key.to_string());
         assert_eq!(
-            keys.filter_map(|key| throttle.count(Duration::ZERO, &key)).count(),
+            keys.filter_map(|key| throttle.count_at(Duration::ZERO, &key)).count(),
             KEYS_MAX + 1
         );
         assert_eq!(throttle.state.lock().by_key.len(), KEYS_MAX);
-        assert_eq!(throttle.count(INTERVAL, "new"), Some(1));
+        assert_eq!(throttle.count_at(INTERVAL, "new"), Some(1));
     }
 }

@@ -13,7 +13,6 @@ mod peer_stages;
 mod proxy;
 mod resolver;
 mod serving;
-mod single_log_throttle;
 mod tls;
 pub(crate) mod url;
 mod wire;
@@ -27,11 +26,10 @@ pub(crate) use incoming::{
     accept_admin_socket, accept_clients, accept_nodes, accept_probes,
 };
 pub(crate) use large_requests::{LargeRequests, RequestAdmission};
-pub(crate) use log_throttle::KeyedLogThrottle;
+pub(crate) use log_throttle::LogThrottle;
 pub(crate) use peer_stages::PeerStages;
 pub(crate) use resolver::CachingResolver;
 pub(crate) use serving::{run_http, serve_each};
-pub(crate) use single_log_throttle::LogThrottle;
 pub use tls::certificate_warnings;
 pub(crate) use tls::{Certificates, NodeTls, TLS_ALERT_RECORD, TlsFileError};
 pub(crate) use wire::PlainOrTls;

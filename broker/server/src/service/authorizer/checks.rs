@@ -121,7 +121,7 @@ impl Authorizer {
     /// Logs what `auth on` would reject: each distinct reason once a minute.
     pub(in crate::service) fn log_observed_denial(&self, why: &str) {
         let why = &why[..why.floor_char_boundary(LOGGED_BYTES_MAX)];
-        if let Some(times) = self.observed_denials.count(self.clock.monotonic(), why) {
+        if let Some(times) = self.observed_denials.count(why) {
             tracing::warn!(why, times, "calls would be rejected after 'broker-cli auth on'");
         }
     }

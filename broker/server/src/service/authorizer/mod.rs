@@ -19,7 +19,7 @@ use crate::cluster::Node;
 use crate::config::Config;
 use crate::env::Clock;
 use crate::metrics::Metrics;
-use crate::net::KeyedLogThrottle;
+use crate::net::LogThrottle;
 
 /// Decides what a principal may do from this node's metadata, and audits the decisions.
 pub(crate) struct Authorizer {
@@ -29,7 +29,7 @@ pub(crate) struct Authorizer {
     config: Arc<Config>,
     audit_queue: Arc<AuditQueue>,
     /// Limits the log lines of `auth observe`.
-    observed_denials: KeyedLogThrottle,
+    observed_denials: LogThrottle,
 }
 
 impl Authorizer {
@@ -46,7 +46,7 @@ impl Authorizer {
             metrics: Arc::clone(metrics),
             config: Arc::clone(config),
             audit_queue: Arc::clone(audit_queue),
-            observed_denials: KeyedLogThrottle::default(),
+            observed_denials: LogThrottle::new(Arc::clone(clock)),
         })
     }
 }

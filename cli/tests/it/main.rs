@@ -13,6 +13,7 @@ mod deletion;
 mod escapes;
 mod files;
 mod health;
+mod json_views;
 mod missing;
 mod new_topic;
 mod offline;

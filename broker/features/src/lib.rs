@@ -3,6 +3,7 @@
 //!
 //! An internal crate, without a stable API: depend on `highwater-broker` instead.
 
+#![allow(rustdoc::private_intra_doc_links, reason = "the readers of these docs see private items")]
 #![allow(missing_docs, reason = "most items are public only for the broker's other crates")]
 
 mod coordinator;

@@ -14,138 +14,12 @@ use highwater_client::{
     Ack, Acks, BreakerState, Client, Compression, Event, FetchOptions, NewTopic, PartitionState,
     Producer, Record, SendError, Start, Ticket, reason,
 };
-use highwater_testing::free_address;
+use highwater_testing::{Cluster, free_address};
 use parking_lot::Mutex;
-use tempfile::TempDir;
 
 use crate::fake::soon;
 
 const TOPIC: &str = "flights";
-
-/// A cluster whose nodes keep their directories and ports across restarts.
-struct Cluster {
-    nodes: Vec<TestNode>,
-    seeds: Vec<String>,
-}
-
-struct TestNode {
-    broker: Option<Broker>,
-    /// A runtime per node, so that shutting it down simulates a crash.
-    runtime: Option<tokio::runtime::Runtime>,
-    dir: TempDir,
-    client_address: String,
-    internal_address: String,
-}
-
-impl TestNode {
-    fn kill(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
-        self.broker = None;
-    }
-}
-
-impl Drop for TestNode {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-impl Cluster {
-    async fn start(count: usize) -> Self {
-        let slots = (0..count).map(|_| TestNode {
-            broker: None,
-            runtime: None,
-            dir: tempfile::tempdir().unwrap(),
-            client_address: free_address(),
-            internal_address: free_address(),
-        });
-        let nodes: Vec<TestNode> = slots.collect();
-        let seeds = nodes.iter().map(|slot| slot.internal_address.clone()).collect();
-        let mut cluster = Self { nodes, seeds };
-        for index in 0..count {
-            cluster.launch(index).await;
-        }
-        for index in 0..count {
-            cluster.wait_ready(index).await;
-        }
-        cluster
-    }
-
-    async fn launch(&mut self, index: usize) {
-        let slot = &mut self.nodes[index];
-        let mut config = Config::in_process(slot.dir.path());
-        config.raft.tick_ms = if self.seeds.len() == 1 { 10 } else { 30 };
-        config.node.shutdown_ms_max = 2_000;
-        config.listen.client = slot.client_address.clone();
-        config.listen.internal = slot.internal_address.clone();
-        if self.seeds.len() > 1 {
-            config.node.seeds = self.seeds.clone();
-        }
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .enable_all()
-            .build()
-            .unwrap();
-        let starting = runtime.spawn(Broker::start(config));
-        slot.broker = Some(soon(starting).await.unwrap().unwrap());
-        slot.runtime = Some(runtime);
-    }
-
-    async fn wait_ready(&self, index: usize) {
-        soon(self.nodes[index].broker.as_ref().unwrap().wait_ready()).await;
-    }
-
-    /// Stops a node gracefully and starts it again.
-    async fn restart(&mut self, index: usize) {
-        let broker = self.nodes[index].broker.take().unwrap();
-        soon(broker.stop()).await;
-        drop(broker);
-        if let Some(runtime) = self.nodes[index].runtime.take() {
-            runtime.shutdown_background();
-        }
-        self.launch(index).await;
-        self.wait_ready(index).await;
-    }
-
-    /// Crashes a node: its connections break, new ones are refused, and its files are left as they
-    /// are.
-    fn kill(&mut self, index: usize) {
-        self.nodes[index].kill();
-    }
-
-    /// Returns the index of the node that leads a partition.
-    async fn leader_of(&self, client: &Client, partition: usize) -> usize {
-        let leader = async {
-            loop {
-                if let Ok(topic) = client.admin().get_topic(TOPIC).await
-                    && let Some(leader) = topic.partitions[partition].leader
-                {
-                    let is_target = |slot: &TestNode| {
-                        slot.broker.as_ref().is_some_and(|broker| broker.node().id() == leader)
-                    };
-                    if let Some(index) = self.nodes.iter().position(is_target) {
-                        return index;
-                    }
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        soon(leader).await
-    }
-
-    async fn client(&self) -> Client {
-        let addresses: Vec<_> = self.nodes.iter().map(|slot| slot.client_address.clone()).collect();
-        let builder = Client::builder().servers(addresses.join(",")).client_id("tests");
-        soon(builder.connect()).await.unwrap()
-    }
-
-    async fn stop(self) {
-        let brokers: Vec<_> = self.nodes.iter().filter_map(|slot| slot.broker.as_ref()).collect();
-        soon(futures::future::join_all(brokers.into_iter().map(Broker::stop))).await;
-    }
-}
 
 async fn create(client: &Client, partitions: u32) {
     let topic = NewTopic::new(TOPIC).partitions(partitions);
@@ -258,7 +132,7 @@ async fn under_load<T>(client: &Client, partitions: u32, disruption: impl Future
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_keeps_events_once_and_in_order_over_restarts() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, 3).await;
     under_load(&client, 3, async {
@@ -269,12 +143,11 @@ async fn one_node_keeps_events_once_and_in_order_over_restarts() {
         tokio::time::sleep(Duration::from_millis(300)).await;
     })
     .await;
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_survive_twenty_rolling_restarts() {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     create(&client, 3).await;
     under_load(&client, 3, async {
@@ -283,43 +156,47 @@ async fn clients_survive_twenty_rolling_restarts() {
         }
     })
     .await;
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_to_a_stopped_broker_fail_fast_until_it_returns() {
-    let mut cluster = Cluster::start(1).await;
-    let builder = Client::builder()
-        .servers(cluster.nodes[0].client_address.as_str())
-        .request_timeout(Duration::from_millis(500));
+    // Not a `Cluster`, whose proxy keeps accepting connections while its broker is stopped.
+    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+    let mut config = Config::in_process(dir.path());
+    config.listen.client.clone_from(&address);
+    let start = async || {
+        let broker = Broker::start(config.clone()).await.unwrap();
+        soon(broker.wait_ready()).await;
+        broker
+    };
+    let broker = start().await;
+    let builder =
+        Client::builder().servers(address.as_str()).request_timeout(Duration::from_millis(500));
     let client = soon(builder.connect()).await.unwrap();
     let state = || client.connections()[0].state;
     assert_eq!(state(), BreakerState::Closed);
-    let broker = cluster.nodes[0].broker.take().unwrap();
     soon(broker.stop()).await;
     drop(broker);
-    cluster.kill(0);
     let failing = async {
         loop {
             let error = client.admin().list_topics(false).await.unwrap_err();
             assert!(error.is_retriable(), "{error}");
             if error.reason() == reason::CIRCUIT_OPEN {
                 assert!(!error.may_have_been_written());
-                assert!(error.to_string().contains(&cluster.nodes[0].client_address), "{error}");
+                assert!(error.to_string().contains(&address), "{error}");
                 return;
             }
         }
     };
     soon(failing).await;
-    cluster.launch(0).await;
-    cluster.wait_ready(0).await;
+    let broker = start().await;
     let recovering = async {
         while client.admin().list_topics(false).await.is_err() || state() != BreakerState::Closed {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     soon(recovering).await;
-    cluster.stop().await;
+    soon(broker.stop()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -340,23 +217,20 @@ async fn three_nodes_keep_events_once_and_in_order_while_leaders_move() {
     })
     .await;
     assert!(moved >= 3, "{moved} leaders moved");
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_keep_events_once_and_in_order_when_a_leader_crashes_and_another_restarts() {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     create(&client, 2).await;
     under_load(&client, 2, async {
         tokio::time::sleep(Duration::from_millis(500)).await;
-        // The killed node's threads keep its directory locked until this process exits, so it
-        // cannot be restarted here. Tests with separate processes cover restart after kill -9.
-        let crashed = cluster.leader_of(&client, 0).await;
-        cluster.kill(crashed);
+        let crashed = cluster.leader_of(TOPIC, 0).await;
+        cluster.kill(crashed).await;
         let restarted = loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            let leader = cluster.leader_of(&client, 0).await;
+            let leader = cluster.leader_of(TOPIC, 0).await;
             if leader != crashed {
                 break leader;
             }
@@ -366,7 +240,6 @@ async fn three_nodes_keep_events_once_and_in_order_when_a_leader_crashes_and_ano
         tokio::time::sleep(Duration::from_secs(2)).await;
     })
     .await;
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -403,7 +276,6 @@ async fn events_round_trip_with_every_codec_and_acks_level() {
             assert_eq!(event.timestamp_ms, timestamp_ms);
         }
     }
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -439,7 +311,6 @@ async fn each_start_position_resolves_to_the_right_offset_on_a_real_log() {
     let error = soon(events.next()).await.unwrap().unwrap_err();
     assert_eq!(error.reason(), "OFFSET_OUT_OF_RANGE");
     assert!(soon(events.next()).await.is_none());
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -508,7 +379,6 @@ async fn admin_calls_and_unary_fetches_work_on_three_nodes() {
     let orphan = async { producer.send("late").await?.await };
     let orphan = soon(orphan).await.unwrap_err();
     assert_eq!(orphan.reason(), "UNKNOWN_TOPIC");
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -531,5 +401,4 @@ async fn bad_input_is_refused_with_its_reason_before_anything_is_written() {
     let unreachable = soon(builder.connect()).await.unwrap_err();
     assert!(unreachable.is_retriable());
     assert!(unreachable.to_string().contains("127.0.0.1:1"), "{unreachable}");
-    cluster.stop().await;
 }

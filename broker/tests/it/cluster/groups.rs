@@ -2,7 +2,6 @@
 
 use highwater_proto::v1;
 
-use super::ThreeNodes;
 use super::nodes::Nodes;
 use crate::harness::*;
 
@@ -43,24 +42,24 @@ async fn join(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_keeps_its_state_when_its_coordinator_stops() {
-    let three = ThreeNodes::start().await;
-    three.clients(0).create_topic("orders", 4).await;
-    let (index, mut a) = join(|index| three.clients(index), &[0, 1, 2], "a").await;
+    let nodes = Nodes::start(|_| {}).await;
+    nodes.clients(0).create_topic("orders", 4).await;
+    let (index, mut a) = join(|index| nodes.clients(index), &[0, 1, 2], "a").await;
     let before = a.assigned(4, 0).await;
     a.commit(&before[0], 3).await;
     let other = (index + 1) % 3;
     until("the coordinator hint", || async {
-        let status = three.clients(other).try_join(init("b")).await.map(drop).unwrap_err();
+        let status = nodes.clients(other).try_join(init("b")).await.map(drop).unwrap_err();
         reason(&status) == "NOT_COORDINATOR"
             && error_metadata(&status, "leader_address")
-                == Some(three.brokers[index].client_addr().to_string())
+                == Some(nodes.broker(index).client_addr().to_string())
     })
     .await;
-    soon("stopping", three.brokers[index].stop()).await;
+    soon("stopping", nodes.broker(index).stop()).await;
     let status = a.wait_closed().await.unwrap();
     assert_eq!(reason(&status), "NOT_COORDINATOR");
     let indexes: Vec<usize> = (0..3).filter(|node| *node != index).collect();
-    let (_, mut a) = join(|index| three.clients(index), &indexes, "a").await;
+    let (_, mut a) = join(|index| nodes.clients(index), &indexes, "a").await;
     let after = a.assignment().await;
     assert_eq!(after[0].committed_offset, Some(3));
     let epochs = |all: &[v1::AssignedPartition]| -> Vec<u64> {
@@ -68,13 +67,12 @@ async fn group_keeps_its_state_when_its_coordinator_stops() {
     };
     assert_eq!(epochs(&after), epochs(&before), "nothing moved");
     assert_eq!(a.commit(&before[1], 1).await.fenced, []);
-    three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_lists_the_groups_it_coordinates() {
-    let three = ThreeNodes::start_with(super::nodes::stable_leaders).await;
-    three.clients(0).create_topic("orders", 1).await;
+    let nodes = Nodes::start(super::nodes::stable_leaders).await;
+    nodes.clients(0).create_topic("orders", 1).await;
     let mut commits = Vec::new();
     for number in 0..12 {
         let request = v1::CommitOffsetsRequest {
@@ -86,7 +84,7 @@ async fn every_node_lists_the_groups_it_coordinates() {
     for request in &commits {
         let stored = || async {
             for index in 0..3 {
-                if three.clients(index).groups().commit_offsets(request.clone()).await.is_ok() {
+                if nodes.clients(index).groups().commit_offsets(request.clone()).await.is_ok() {
                     return true;
                 }
             }
@@ -97,14 +95,13 @@ async fn every_node_lists_the_groups_it_coordinates() {
     let mut all = Vec::new();
     for index in 0..3 {
         let list = v1::GroupServiceListRequest {};
-        let listed = three.clients(index).groups().list(list).await.unwrap().into_inner();
+        let listed = nodes.clients(index).groups().list(list).await.unwrap().into_inner();
         assert!(!listed.groups.is_empty(), "coordinators are spread");
         all.extend(listed.groups);
     }
     all.sort();
     all.dedup();
     assert_eq!(all.len(), 12);
-    three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,6 +25,11 @@ pub(crate) fn is_failover(reason: &str) -> bool {
     matches!(reason, "NOT_LEADER" | "NOT_READY")
 }
 
+/// Returns the index in [`Nodes`] of the node with this id.
+pub(crate) fn index_of(node_id: u64) -> usize {
+    usize::try_from(node_id - 1).unwrap()
+}
+
 /// The nodes of one cluster. The node at index `n` of the seed list has the id `n + 1`.
 pub(crate) struct Nodes {
     brokers: Vec<Option<Broker>>,
@@ -99,7 +104,7 @@ impl Nodes {
     }
 
     pub(crate) async fn all_ready(&self) {
-        for broker in self.brokers.iter().flatten() {
+        for broker in self.running() {
             soon("readiness", broker.wait_ready()).await;
         }
     }
@@ -152,6 +157,10 @@ impl Nodes {
 
     pub(crate) fn broker(&self, index: usize) -> &Broker {
         self.brokers[index].as_ref().expect("the node is running")
+    }
+
+    pub(crate) fn running(&self) -> impl Iterator<Item = &Broker> + Clone {
+        self.brokers.iter().flatten()
     }
 
     pub(crate) fn config(&mut self, index: usize) -> &mut Config {
@@ -216,7 +225,7 @@ impl Nodes {
 
     /// Returns the Raft group ids of a topic's partitions, from the first running node.
     pub(crate) fn groups(&self, topic: &str) -> Vec<u64> {
-        let broker = self.brokers.iter().flatten().next().expect("a node is running");
+        let broker = self.running().next().expect("a node is running");
         let view = broker.node().view();
         let groups = view.topics[topic].partitions.iter().map(|partition| partition.group);
         groups.collect()
@@ -234,8 +243,7 @@ impl Nodes {
                 })
             })
         };
-        until("all replicas opening", || async { self.brokers.iter().flatten().all(has_replicas) })
-            .await;
+        until("all replicas opening", || async { self.running().all(has_replicas) }).await;
     }
 
     pub(crate) fn replica(&self, index: usize, group: u64) -> PartitionHandle {

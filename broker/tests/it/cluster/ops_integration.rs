@@ -4,15 +4,15 @@ use highwater_client::{Client, GroupOffset};
 use highwater_testing::free_address;
 use tokio::net::UnixDatagram;
 
-use super::ThreeNodes;
+use super::nodes::Nodes;
 use super::processes::Process;
 use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_coordinator_exports_group_lag_across_all_leaders() {
-    let three = ThreeNodes::start().await;
-    three.clients(0).create_topic("orders", 3).await;
-    let client = Client::connect(&three.brokers[0].client_addr().to_string()).await.unwrap();
+    let nodes = Nodes::start(|_| {}).await;
+    nodes.clients(0).create_topic("orders", 3).await;
+    let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
     let producer = client.producer("orders").build();
     for number in 0..30 {
         producer.send((format!("customer-{number}"), "placed")).await.unwrap().await.unwrap();
@@ -25,7 +25,7 @@ async fn only_the_coordinator_exports_group_lag_across_all_leaders() {
     assert_eq!(behind, 27);
     let pages = || async {
         let mut pages = String::new();
-        for broker in &three.brokers {
+        for broker in nodes.running() {
             pages += &http_get(broker.http_addr(), "/metrics").await.1;
         }
         pages

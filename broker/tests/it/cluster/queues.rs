@@ -9,7 +9,7 @@ use highwater_proto::v1::{self, SettleAction};
 use serde_json::json;
 use tonic::Status;
 
-use super::ThreeNodes;
+use super::nodes::Nodes;
 use crate::harness::*;
 use crate::queues::client::*;
 use crate::web::send_request;
@@ -31,12 +31,11 @@ async fn retried<T>(call: impl AsyncFn() -> Result<T, Status>) -> T {
 }
 
 /// Starts three nodes with a queue of one message in each partition. Returns each node's client.
-async fn start_three(partitions: u32) -> (ThreeNodes, Vec<Queue>) {
-    let three =
-        ThreeNodes::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
-    let clients = three.clients(0);
+async fn start_three(partitions: u32) -> (Nodes, Vec<Queue>) {
+    let nodes = Nodes::start(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
+    let clients = nodes.clients(0);
     clients.create_topic(TOPIC, partitions).await;
-    let queues: Vec<Queue> = (0..3).map(|index| Queue::new(&three.clients(index))).collect();
+    let queues: Vec<Queue> = (0..3).map(|index| Queue::new(&nodes.clients(index))).collect();
     // A delivery whose response is lost must come back within the test.
     let request =
         v1::QueueServiceCreateRequest { if_not_exists: true, ..creation(&[("lock", "5s")]) };
@@ -44,7 +43,7 @@ async fn start_three(partitions: u32) -> (ThreeNodes, Vec<Queue>) {
     for partition in 0..partitions {
         clients.publish(TOPIC, partition, &[&partition.to_string()]).await;
     }
-    (three, queues)
+    (nodes, queues)
 }
 
 /// Receives through one node and settles through another, until the counts are as `expected`.
@@ -75,7 +74,7 @@ async fn work_until(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_serves_every_unary_call() {
-    let (three, queues) = start_three(3).await;
+    let (nodes, queues) = start_three(3).await;
     let all = BTreeSet::from(["0", "1", "2"].map(String::from));
     let rejected =
         work_until((&queues[0], &queues[2]), SettleAction::Reject, |it| it.dead_lettered == 3);
@@ -95,7 +94,7 @@ async fn any_node_serves_every_unary_call() {
     // HTTP receipts are valid on every node too.
     let post = async |index: usize, action: &str, body: String| {
         let (address, path) =
-            (three.brokers[index].web_addr().unwrap(), format!("/v1/queues/charges/{action}"));
+            (nodes.broker(index).web_addr().unwrap(), format!("/v1/queues/charges/{action}"));
         send_request(address, "POST", &path, "host: localhost\r\n", &body).await.json()
     };
     let receipts = &std::sync::Mutex::new(Vec::new());
@@ -108,24 +107,23 @@ async fn any_node_serves_every_unary_call() {
         queues[2].list().await.is_ok_and(|listed| listed[0].counts.unwrap().acknowledged == 3)
     })
     .await;
-    three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_follow_a_leadership_transfer() {
-    let (three, queues) = start_three(1).await;
+    let (nodes, queues) = start_three(1).await;
     let mut workers = Vec::new();
     for queue in &queues {
         workers.push(retried(async || queue.work(1).await).await);
     }
     for (index, worker) in workers.iter_mut().enumerate().take(2) {
-        let to_node_id = three.brokers[index].node().id();
+        let to_node_id = nodes.broker(index).node().id();
         let transfer =
             v1::TransferLeadershipRequest { topic: TOPIC.into(), partition: 0, to_node_id };
         // Each leader in turn delivers the message, and takes it back.
         soon("a delivery by the new leader", async {
             loop {
-                let _ = three.clients(2).cluster().transfer_leadership(transfer.clone()).await;
+                let _ = nodes.clients(2).cluster().transfer_leadership(transfer.clone()).await;
                 worker.pull(1, 200).await;
                 let messages = worker.delivery().await;
                 if !messages.is_empty() {
@@ -141,37 +139,35 @@ async fn streams_follow_a_leadership_transfer() {
     }
     let is_revoked = |it| matches!(it, WorkResponse::Assignment(it) if it.partitions.is_empty());
     workers[0].expect(|message| is_revoked(message).then_some(())).await;
-    three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledgements_and_definitions_survive_the_loss_of_a_node() {
-    let (mut three, queues) = start_three(3).await;
+    let (mut nodes, queues) = start_three(3).await;
     work_until((&queues[0], &queues[0]), SettleAction::Acknowledge, |it| it.acknowledged == 3)
         .await;
     let mut worker = retried(async || queues[2].work(1).await).await;
-    soon("stopping a node", three.brokers.remove(2).stop()).await;
+    nodes.stop(2).await;
     worker.end().await.unwrap_err();
     // A lost response may duplicate an event, so the test counts distinct values.
     for partition in 0..3 {
         let (topic, records) = (TOPIC.to_owned(), vec![record(&format!("later-{partition}"))]);
         let request =
             v1::ProduceRequest { topic, partition: Some(partition), records, ..Default::default() };
-        retried(async || three.clients(0).producer().produce(request.clone()).await).await;
+        retried(async || nodes.clients(0).producer().produce(request.clone()).await).await;
     }
     let is_done = |it: v1::QueueCounts| it.acknowledged >= 6 && it.ready + it.in_flight == 0;
     let later = work_until((&queues[1], &queues[0]), SettleAction::Acknowledge, is_done).await;
     assert!(later.iter().eq(["later-0", "later-1", "later-2"]), "{later:?}");
-    three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transfer_hands_off_the_locks() {
-    let (three, queues) = start_three(1).await;
+    let (nodes, queues) = start_three(1).await;
     // An election loses a lock that nobody reports, so the test repeats until none interferes.
     soon("a lock that survives a transfer", async {
         let mut granted_by = 0;
-        for broker in three.brokers.iter().cycle() {
+        for broker in nodes.running().cycle() {
             let messages = retried(async || queues[0].receive(1, 200).await).await;
             let partition = retried(async || queues[0].get().await).await.partitions.remove(0);
             let is_locked = partition.counts.is_some_and(|counts| counts.in_flight == 1);
@@ -183,10 +179,9 @@ async fn a_transfer_hands_off_the_locks() {
             if is_locked {
                 let (topic, to_node_id) = (TOPIC.into(), broker.node().id());
                 let transfer = v1::TransferLeadershipRequest { topic, partition: 0, to_node_id };
-                let _ = three.clients(0).cluster().transfer_leadership(transfer).await;
+                let _ = nodes.clients(0).cluster().transfer_leadership(transfer).await;
             }
         }
     })
     .await;
-    three.stop().await;
 }

@@ -1,8 +1,10 @@
 //! Kafka's DescribeQuorum reports the metadata leader's knowledge through every node.
 
+use highwater_broker::Broker;
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 
-use super::*;
+use super::nodes::{Nodes, index_of};
+use crate::harness::*;
 use crate::kafka::KafkaConnection;
 use crate::kafka::quorum::describe;
 
@@ -34,25 +36,25 @@ fn is_caught_up(quorum: &PartitionData) -> bool {
     quorum.current_voters.iter().all(|it| it.log_end_offset == quorum.high_watermark)
 }
 
-async fn start() -> ThreeNodes {
-    ThreeNodes::start_with(|config| config.kafka.listen = Some("127.0.0.1:0".into())).await
+async fn start() -> Nodes {
+    Nodes::start(|config| config.kafka.listen = Some("127.0.0.1:0".into())).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_follower_keeps_its_position_while_the_high_watermark_advances() {
-    let three = start().await;
+    let nodes = start().await;
     let mut before = PartitionData::default();
-    for broker in &three.brokers {
+    for broker in nodes.running() {
         before = quorum(broker, |it| {
             is_caught_up(it) && is_node(*it.leader_id, broker.node().metadata_leader())
         })
         .await;
         assert_eq!((before.current_voters.len(), before.observers.len()), (3, 0));
     }
-    let leader = three.index_of(u64::try_from(*before.leader_id).unwrap());
-    let (stopped, other) = (&three.brokers[(leader + 1) % 3], &three.brokers[(leader + 2) % 3]);
+    let leader = index_of(u64::try_from(*before.leader_id).unwrap());
+    let (stopped, other) = (nodes.broker((leader + 1) % 3), nodes.broker((leader + 2) % 3));
     stopped.stop().await;
-    let address = three.brokers[leader].client_addr().to_string();
+    let address = nodes.broker(leader).client_addr().to_string();
     let admin = highwater_client::Client::connect(&address).await.unwrap().admin();
     for user in ["a", "b", "c"] {
         admin.add_user(user, None, &[]).await.unwrap();
@@ -70,16 +72,15 @@ async fn stopped_follower_keeps_its_position_while_the_high_watermark_advances()
         assert!(behind.log_end_offset >= before.high_watermark, "{after:?}");
         assert!((1..=behind.last_fetch_timestamp).contains(&behind.last_caught_up_timestamp));
     }
-    three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_leader_has_a_higher_epoch_and_a_minority_reports_an_error() {
-    let three = start().await;
-    let before = quorum(&three.brokers[0], is_caught_up).await;
-    let leader = three.index_of(u64::try_from(*before.leader_id).unwrap());
-    let (second, last) = (&three.brokers[(leader + 1) % 3], &three.brokers[(leader + 2) % 3]);
-    three.brokers[leader].stop().await;
+    let nodes = start().await;
+    let before = quorum(nodes.broker(0), is_caught_up).await;
+    let leader = index_of(u64::try_from(*before.leader_id).unwrap());
+    let (second, last) = (nodes.broker((leader + 1) % 3), nodes.broker((leader + 2) % 3));
+    nodes.broker(leader).stop().await;
     let after = quorum(last, |it| it.leader_id != before.leader_id).await;
     assert!(after.leader_epoch > before.leader_epoch, "{after:?}");
     assert!(after.high_watermark > before.high_watermark, "{after:?}");
@@ -88,5 +89,4 @@ async fn new_leader_has_a_higher_epoch_and_a_minority_reports_an_error() {
     let mut conn = KafkaConnection::connect(last.kafka_addr().unwrap()).await;
     let response = describe(&mut conn, "__cluster_metadata").await;
     assert!(response.error_code != 0 && response.topics.is_empty(), "{response:?}");
-    three.stop().await;
 }

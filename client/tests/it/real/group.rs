@@ -75,7 +75,7 @@ async fn until_shared(one: &mut GroupEvents, other: &mut GroupEvents, counts: (u
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_resumes_at_its_committed_offsets_and_a_new_group_at_the_start() {
-    let mut cluster = Cluster::start(1).await;
+    let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
     publish(&client, 0..60).await;
@@ -97,7 +97,6 @@ async fn group_resumes_at_its_committed_offsets_and_a_new_group_at_the_start() {
     assert_eq!(take(&mut other, 66).await, (0..66).collect());
     let mut late = join(client.consumer(TOPIC).group("late").start(Start::Latest)).await;
     assert_eq!(drain(&mut late).await, BTreeSet::new());
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,7 +120,6 @@ async fn batch_is_acknowledged_only_when_the_next_is_requested() {
     let mut again = join(member(&client)).await;
     assert_eq!(take(&mut again, last.len()).await, last);
     assert_eq!(drain(&mut again).await, BTreeSet::new());
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,7 +137,6 @@ async fn members_share_partitions_and_leaving_causes_no_redelivery() {
     soon(b.close()).await;
     publish(&client, 60..120).await;
     assert_eq!(take(&mut a, 60).await, (60..120).collect());
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,7 +166,6 @@ async fn explicit_acks_commit_up_to_the_first_unacknowledged_event() {
     soon(events.close()).await;
     let mut events = join(member(&client)).await;
     assert_eq!(take(&mut events, 6).await, (4..10).collect());
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -193,7 +189,6 @@ async fn member_receives_at_most_unacked_events_max() {
     }
     seen.extend(unacked.iter().map(number));
     assert_eq!(seen, (0..60).collect());
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -221,7 +216,6 @@ async fn partition_is_not_reassigned_while_its_event_is_being_handled() {
         }
     })
     .await;
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -230,7 +224,7 @@ async fn crashed_member_is_replaced_without_losing_unprocessed_events() {
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
     let mut a = join(member(&client)).await;
-    let servers = cluster.nodes[0].client_address.clone();
+    let servers = cluster.servers();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let crashing = runtime.spawn(async move {
@@ -255,12 +249,11 @@ async fn crashed_member_is_replaced_without_losing_unprocessed_events() {
         .await,
     );
     assert_eq!(seen, (0..60).collect());
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn coordinator_failure_causes_no_rebalance() {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
     let builder = || member(&client).session_timeout(Duration::from_secs(30));
@@ -270,9 +263,7 @@ async fn coordinator_failure_causes_no_rebalance() {
     let before = (a.partitions(), b.partitions());
     let epoch = soon(client.admin().describe_group("billing")).await.unwrap();
     let id = epoch.coordinator;
-    let is_target = |slot: &super::TestNode| slot.broker.as_ref().unwrap().node().id() == id;
-    let index = cluster.nodes.iter().position(is_target).unwrap();
-    cluster.kill(index);
+    cluster.kill(usize::try_from(id - 1).unwrap()).await;
     publish(&client, 0..60).await;
     let (of_a, of_b) = (take(&mut a, 30).await, take(&mut b, 30).await);
     assert_eq!(of_a.len() + of_b.len(), 60);
@@ -287,12 +278,11 @@ async fn coordinator_failure_causes_no_rebalance() {
     let after = soon(client.admin().describe_group("billing")).await.unwrap();
     assert_eq!(after.epoch, epoch.epoch);
     assert_ne!(after.coordinator, id);
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_survive_twenty_rolling_restarts() {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
     let stop = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
@@ -347,7 +337,6 @@ async fn members_survive_twenty_rolling_restarts() {
         }
         assert_eq!(seen.remove(&partition), Some(acknowledged), "partition {partition}");
     }
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -365,5 +354,4 @@ async fn recreated_topic_is_read_from_its_start() {
     assert_eq!(take(&mut events, 12).await, (60..72).collect());
     assert_eq!(drain(&mut events).await, BTreeSet::new());
     soon(events.close()).await;
-    cluster.stop().await;
 }

@@ -288,7 +288,7 @@ async fn audit_log_records_changes_and_denials_and_is_read_only() {
             records.iter().filter(is_match).count()
         };
     while !wanted.iter().all(|expected| count_matches(&records, *expected) > 0) {
-        let event = soon(&format!("more than {records:#?}"), events.next()).await.unwrap().unwrap();
+        let event = soon(format!("more than {records:#?}"), events.next()).await.unwrap().unwrap();
         records.push(serde_json::from_str(event.value_str().unwrap()).unwrap());
     }
     assert_eq!(

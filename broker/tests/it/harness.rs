@@ -16,6 +16,7 @@ use highwater_proto::v1::group_service_client::GroupServiceClient;
 use highwater_proto::v1::producer_service_client::ProducerServiceClient;
 use highwater_proto::v1::registry_service_client::RegistryServiceClient;
 use highwater_proto::v1::topic_service_client::TopicServiceClient;
+pub(crate) use highwater_testing::{soon, until};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -24,27 +25,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt;
-
-/// The longest that a test waits for anything before it fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Awaits `future`, and panics with `what` on timeout.
-pub(crate) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
-    match tokio::time::timeout(TIMEOUT, future).await {
-        Ok(output) => output,
-        Err(_) => panic!("{what} did not happen within {TIMEOUT:?}"),
-    }
-}
-
-/// Waits until a condition holds.
-pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut condition: impl FnMut() -> F) {
-    soon(what, async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
-}
 
 /// Returns a configuration with short Raft ticks, for fast elections.
 pub(crate) fn quick_config(dir: &TempDir) -> Config {

@@ -410,7 +410,7 @@ async fn every_kafka_response_reports_the_request_quota() {
                 drain_bucket(&mut conn).await;
             }
         };
-        soon(&format!("a throttle time in {key:?} {version}"), reported).await;
+        soon(format!("a throttle time in {key:?} {version}"), reported).await;
     }
 }
 

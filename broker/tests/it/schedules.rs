@@ -225,7 +225,7 @@ async fn a_clock_jump_suspends_schedules_until_the_clock_is_stable() {
         let has_all =
             |metrics: String| lines.iter().all(|it| metrics.lines().any(|line| line == *it));
         let scrape = || async { has_all(http_get(broker.http_addr(), "/metrics").await.1) };
-        until(&format!("{lines:?}"), scrape).await;
+        until(format!("{lines:?}"), scrape).await;
     };
     let producer = client.producer(TOPIC).build();
     producer.send_at(HOUR / 6, "due after the jump").await.unwrap();

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 /// Timeout of every wait, after which the test fails. Generous, because test machines are busy.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval between two checks of a condition.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Awaits `future` with a timeout. `what` describes it in the panic message.
 ///

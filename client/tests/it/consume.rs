@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use highwater_client::{ConsumeError, ConsumerBuilder, Event, Events, Start};
+use highwater_testing::until;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use crate::fake::{ConsumeFault, Fake, TOPIC, soon, until};
+use crate::fake::{ConsumeFault, Fake, TOPIC, soon};
 
 fn numbers(range: std::ops::Range<u32>) -> impl Iterator<Item = String> {
     range.map(|number| number.to_string())
@@ -252,7 +253,7 @@ async fn buffered_bytes_stay_within_the_credit() {
     let mut sent_bytes = 0;
     until("the nodes stopping at the credit limit", || {
         let before = std::mem::replace(&mut sent_bytes, fake.world.lock().sent_bytes);
-        sent_bytes >= bound && sent_bytes == before
+        std::future::ready(sent_bytes >= bound && sent_bytes == before)
     })
     .await;
     assert!(sent_bytes <= bound + 2 * message_bytes, "{sent_bytes} bytes were sent");
@@ -311,7 +312,7 @@ async fn dropping_the_events_ends_the_subscription() {
     let events = subscribe(fake.client().await.consumer(TOPIC).start(Start::Latest)).await;
     assert_eq!(fake.world.lock().open_subscriptions, 1);
     drop(events);
-    until("the stream is closed", || fake.world.lock().open_subscriptions == 0).await;
+    until("the stream is closed", async || fake.world.lock().open_subscriptions == 0).await;
 }
 
 /// Injects random faults, leader changes and node failures (no seeks), and checks that nothing is

@@ -348,18 +348,9 @@ impl Fake {
     }
 }
 
-/// Polls until the condition holds, for at most 30 s.
-pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
-    while !condition() {
-        assert!(tokio::time::Instant::now() < deadline, "never happened: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
 /// Awaits a future, and panics after a minute.
 pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), what).await.expect("within a minute")
+    highwater_testing::soon("the awaited call", what).await
 }
 
 impl ClusterState {

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_client::{Ack, Acks, Client, Compression, Record, SendError, Ticket};
+use highwater_testing::until;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use crate::fake::{Fake, ProduceFault, TOPIC, soon, until};
+use crate::fake::{Fake, ProduceFault, TOPIC, soon};
 
 /// The values sent to one partition, in order, with their outcomes.
 type History = Vec<(String, Result<Ack, SendError>)>;
@@ -192,7 +193,7 @@ async fn producer_leaves_an_unresponsive_leader_once_another_is_elected() {
     // The old leader finally reads the batches sent to it, and rejects them.
     fake.world.lock().stalled_node = None;
     let arrived = fake.world.lock().arrivals.len();
-    until("old batches arrive", || fake.world.lock().arrivals.len() > arrived).await;
+    until("old batches arrive", async || fake.world.lock().arrivals.len() > arrived).await;
     check(&fake.world.lock().logs[0].values(), &history);
 }
 
@@ -249,7 +250,7 @@ async fn timed_out_events_report_their_outcome_and_later_ones_succeed() {
     assert!(maybe_written[8..].iter().all(Option::is_some), "{maybe_written:?}");
     assert_eq!(history[3].1.as_ref().unwrap_err().reason(), "OUTCOME_UNKNOWN");
     fake.world.lock().stalled_node = None;
-    until("what was in flight arrives late", || fake.world.lock().arrivals.len() >= 8).await;
+    until("what was in flight arrives late", async || fake.world.lock().arrivals.len() >= 8).await;
     history.extend(outcomes(send_numbered(&producer, 13..20).await).await);
     assert!(history[13..].iter().all(|(_, outcome)| outcome.is_ok()), "{history:?}");
     check(&fake.world.lock().logs[0].values(), &history);
@@ -281,7 +282,7 @@ async fn evicted_producer_fails_batches_with_unknown_outcome_rather_than_duplica
     }
     // The third batch is not full, so it stays in the client while the other two are in flight.
     sent.extend(send_numbered(&producer, 5..8).await);
-    until("two more events being written", || fake.world.lock().logs[0].next == 7).await;
+    until("two more events being written", async || fake.world.lock().logs[0].next == 7).await;
     fake.world.lock().logs[0].forget_producers();
     // Break the stream, so that the outcome of the in-flight batches is unknown.
     fake.kill(0);
@@ -316,7 +317,7 @@ async fn idle_producer_closes_its_stream_and_reopens_it_on_demand() {
     for value in ["a", "b"] {
         soon(producer.send(value).await.unwrap()).await.unwrap();
         assert_eq!(fake.world.lock().open_produce_streams, 1);
-        until("no stream", || fake.world.lock().open_produce_streams == 0).await;
+        until("no stream", async || fake.world.lock().open_produce_streams == 0).await;
     }
     assert_eq!(fake.world.lock().logs[0].values(), ["a", "b"]);
     assert_eq!(fake.world.lock().next_producer_id, 101, "the producer keeps its id");
@@ -423,7 +424,7 @@ async fn keyless_events_avoid_an_unresponsive_partition() {
     fake.world.lock().produce_faults.push_back(Some(ProduceFault::DropResponse));
     let producer = fake.client().await.producer(TOPIC).build();
     let mut sent = vec![producer.send("swallowed").await.unwrap()];
-    until("the first batch arriving", || !fake.world.lock().arrivals.is_empty()).await;
+    until("the first batch arriving", async || !fake.world.lock().arrivals.is_empty()).await;
     let next = (fake.world.lock().arrivals[0].0 + 1) % 3;
     fake.world.lock().stalled_node = Some(next as usize);
     soon(async {
@@ -522,11 +523,10 @@ async fn idle_producer_sends_to_a_partition_that_was_just_added() {
         transaction.send("orders", added(first + 2).await).await.unwrap();
         transaction.commit().await.unwrap();
         let record = added(first + 3).await;
-        highwater_testing::until("the lookup", async || producer.try_send(record.clone()).is_ok())
-            .await;
+        until("the lookup", async || producer.try_send(record.clone()).is_ok()).await;
         producer.flush().await.unwrap();
     }
-    highwater_testing::until("an event in each added partition", async || {
+    until("an event in each added partition", async || {
         broker.records("orders").await.iter().map(|event| event.partition).eq(1..=8)
     })
     .await;

@@ -32,7 +32,7 @@ async fn stamps_in_hours_ahead(nodes: &Nodes) -> Vec<i64> {
 }
 
 async fn wait_for_clock_problems(nodes: &Nodes, expected: &[(u64, &str)]) {
-    until(&format!("the problems {expected:?}"), || async {
+    until(format!("the problems {expected:?}"), || async {
         let found = nodes.broker(0).node().nodes_problems().await;
         found.len() == expected.len()
             && found.iter().zip(expected).all(|(it, (id, text))| it.0 == *id && it.1.contains(text))

@@ -85,7 +85,7 @@ async fn publish_one(clients: &Clients, topic: &str, prefix: &str, acks: v1::Ack
 }
 
 async fn assert_holds(clients: &Clients, topic: &str, expected: &[String]) {
-    until(&format!("{topic} holding {expected:?}"), || async {
+    until(format!("{topic} holding {expected:?}"), || async {
         let Ok(page) = clients.fetch(topic, 0, start()).await else { return false };
         let found = values(&page.records);
         expected.iter().all(|value| found.contains(value))
@@ -98,7 +98,7 @@ async fn assert_set_aside(data_dir: &Path, raft_group: u64, value: &str) {
     let entries = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten();
     let contains =
         |bytes: Vec<u8>| bytes.windows(value.len()).any(|window| window == value.as_bytes());
-    until(&format!("{value} being set aside in {}", data_dir.display()), || async {
+    until(format!("{value} being set aside in {}", data_dir.display()), || async {
         entries(&data_dir.join("set-aside"))
             .filter(|dir| dir.file_name().to_string_lossy().starts_with(&format!("{raft_group}-")))
             .flat_map(|dir| entries(&dir.path()))

@@ -210,7 +210,7 @@ impl Nodes {
     /// Waits until a node's readiness checks contain all of `reasons`, and asserts that it is not
     /// ready.
     pub(crate) async fn wait_until_blocked_by(&self, index: usize, reasons: &[&str]) {
-        until(&format!("node {} reporting {reasons:?}", index + 1), || async {
+        until(format!("node {} reporting {reasons:?}", index + 1), || async {
             let checks = self.checks(index);
             reasons.iter().all(|reason| checks.contains(reason))
         })

@@ -57,7 +57,7 @@ async fn listed(clients: &Clients, service: &str) -> Vec<String> {
 async fn until_listed_everywhere(nodes: &Nodes, expected: &[&str]) {
     for index in 0..3 {
         let clients = nodes.clients(index);
-        until(&format!("node {} listing {expected:?}", index + 1), || async {
+        until(format!("node {} listing {expected:?}", index + 1), || async {
             listed(&clients, SERVICE).await == expected
         })
         .await;

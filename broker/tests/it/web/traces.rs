@@ -28,7 +28,7 @@ impl Collector {
     /// Waits for a span with this name and returns it.
     async fn span(&self, name: &str) -> Value {
         let find = || self.spans.lock().iter().find(|span| span["name"] == name).cloned();
-        until(&format!("there is a span {name}"), async || find().is_some()).await;
+        until(format!("there is a span {name}"), async || find().is_some()).await;
         find().unwrap()
     }
 }

@@ -147,7 +147,7 @@ impl Model {
                 tokio::time::sleep(DELAY / 30).await;
             }
         };
-        soon(&format!("{change:?} of {user}"), attempts).await
+        soon(format!("{change:?} of {user}"), attempts).await
     }
 
     async fn attempt(

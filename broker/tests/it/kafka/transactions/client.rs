@@ -169,7 +169,7 @@ impl KafkaClient {
                 tokio::time::sleep(RETRY_BACKOFF).await;
             }
         };
-        soon(&format!("a final response to {}", std::any::type_name::<R>()), attempts).await
+        soon(format!("a final response to {}", std::any::type_name::<R>()), attempts).await
     }
 
     /// Returns the first response that a client does not retry.

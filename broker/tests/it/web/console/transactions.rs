@@ -69,7 +69,7 @@ async fn metrics_name_an_open_transaction_and_count_each_outcome() {
     let scrape = async || http_get(site.broker.broker.http_addr(), "/metrics").await.1;
     let shows = async |parts: &[&str]| {
         let has_all = |metrics: String| parts.iter().all(|part| metrics.contains(part));
-        until(&format!("{parts:?}"), || async { has_all(scrape().await) }).await;
+        until(format!("{parts:?}"), || async { has_all(scrape().await) }).await;
     };
     let mut producer = Producer::new(&site.broker, "bill\"ing", None).open("orders").await;
     site.broker.clients().publish("orders", 0, &["a", "b"]).await;

@@ -116,9 +116,11 @@ impl Nodes {
         assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
         stdout(&output)
     }
+}
 
-    async fn stop(self) {
-        join_all(self.brokers.iter().map(Broker::stop)).await;
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        self.brokers.iter().for_each(Broker::abandon);
     }
 }
 
@@ -146,7 +148,6 @@ async fn cli_works_through_a_mapped_port() {
     assert_eq!(nodes.run_ok(&servers, &in_group), "hello\n");
     assert!(nodes.run_ok(&servers, &["group", "list"]).contains("billing"));
     nodes.run_ok(&servers, &["cluster", "health", "--wait"]);
-    nodes.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,7 +164,6 @@ async fn each_mapped_port_is_used_for_its_node_even_if_it_opens_late() {
     let members = admin.cluster_info().await.unwrap().nodes;
     let used: Vec<String> = members.iter().map(|node| admin.address_of(node)).collect();
     assert_eq!(used.join(","), servers);
-    nodes.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -181,7 +181,6 @@ async fn unreachable_advertised_address_is_reported_with_its_setting() {
     assert!(message.contains("published 0 records"), "{message}");
     assert!(message.contains(&dead) && message.contains("listen.advertise"), "{message}");
     assert!(!message.contains("node 1 advertises"), "{message}");
-    nodes.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -208,7 +207,6 @@ async fn load_balancer_is_not_mistaken_for_one_node() {
     balancer.reset(Vec::new());
     publish_to_each_partition(&client).await;
     assert_eq!(direct.admin().get_complete_topic("orders").await.unwrap().records(), Some(12));
-    nodes.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,8 +224,6 @@ async fn other_cluster_at_the_advertised_address_is_never_used() {
     assert!(other.brokers[0].node().view().topics.is_empty());
     ports[0].reset(nodes.addresses());
     until("the client reconnecting", || async { admin.cluster_info().await.is_ok() }).await;
-    other.stop().await;
-    nodes.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -254,5 +250,4 @@ async fn certificate_must_match_the_address_in_use() {
     let client = builder(&by_name).request_timeout(brief).connect().await.unwrap();
     ports[0].reset(Vec::new());
     client.admin().cluster_info().await.unwrap_err();
-    nodes.stop().await;
 }

@@ -46,7 +46,6 @@ async fn nodes_that_all_have_new_addresses_find_one_another_by_their_seeds() {
     nodes.transfer("orders", 0, 2).await;
     assert_eq!(values(&nodes.fetch_all(2, "orders").await), ["kept"]);
     nodes.produce(2, "orders", v1::Acks::QuorumFsync, "more", 10_000).await.unwrap();
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,7 +86,6 @@ async fn isolated_node_reports_the_unreachable_seeds() {
     nodes.run(2).await;
     nodes.wait_until_blocked_by(2, &["not caught up yet", &missing, "--seeds"]).await;
     nodes.run_all().await;
-    nodes.stop_all().await;
 }
 
 /// Returns the reason code with which getting a topic fails, or an empty string on success.
@@ -141,7 +139,6 @@ async fn restarted_node_serves_no_stale_metadata() {
     assert_eq!(fetch_error_by_id(&nodes, &id).await, "");
     assert_eq!(fetch_error_by_id(&nodes, "another").await, "TOPIC_ID_MISMATCH");
     assert_eq!(get_topic_error(&nodes, 2, "never").await, "UNKNOWN_TOPIC");
-    nodes.stop_all().await;
 }
 
 /// Returns the reason code with which a fetch of the recreated topic by `id` fails, or an empty
@@ -193,5 +190,4 @@ async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
         nodes.broker(5).node().other_clusters().is_empty()
     })
     .await;
-    nodes.stop_all().await;
 }

@@ -105,5 +105,4 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
     nodes.run_all().await;
     nodes.transfer("orders", 0, behind).await;
     assert_eq!(send(&nodes, &publisher, 15).await, Ok((15, true)));
-    nodes.stop_all().await;
 }

@@ -88,7 +88,6 @@ async fn conflicting_seed_lists_block_bootstrap_and_are_reported() {
     nodes.config(2).node.seeds = ordered;
     nodes.run_all().await;
     assert_one_cluster(&nodes);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,7 +116,6 @@ async fn wiped_seed_neither_votes_nor_bootstraps() {
     soon("readiness", nodes.broker(1).wait_ready()).await;
     let ack = nodes.clients(1).publish("orders", 0, &["two again"]).await;
     assert_eq!(ack.base_offset, 1);
-    nodes.stop_all().await;
 }
 
 /// Returns the member entry that a node would have in a new cluster.
@@ -205,7 +203,6 @@ async fn invalid_promises_are_rejected_and_not_stored() {
     assert_eq!(reason(&calls.confirm_founding(request).await.unwrap_err()), "INVALID_ARGUMENT");
     let state = calls.get_founding_state(internal::GetFoundingStateRequest::default()).await;
     assert_eq!(state.unwrap().into_inner().promised_cluster_id, "");
-    nodes.stop_all().await;
 }
 
 /// Spells a loopback address with the host name `localhost`.
@@ -241,7 +238,6 @@ async fn seed_lists_with_different_names_for_the_same_hosts_match() {
     nodes.config(2).node.seeds[0] = as_localhost(&seeds[0]);
     nodes.run_all().await;
     assert_one_cluster(&nodes);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -262,5 +258,4 @@ async fn wrong_advertised_address_blocks_bootstrap() {
     nodes.config(1).listen.internal_advertise = None;
     nodes.run_all().await;
     assert_one_cluster(&nodes);
-    nodes.stop_all().await;
 }

@@ -42,7 +42,7 @@ async fn wait_for_clock_problems(nodes: &Nodes, expected: &[(u64, &str)]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_clock_is_reported_and_does_not_age_new_events() {
-    let mut nodes = Nodes::start(stable_leaders).await;
+    let nodes = Nodes::start(stable_leaders).await;
     nodes.clock(2).set_error_ms(-2 * HOUR_MS);
     let client = create_stamped_topic(&nodes).await;
     nodes.transfer(STAMPED, 0, 2).await;
@@ -56,7 +56,6 @@ async fn slow_clock_is_reported_and_does_not_age_new_events() {
     }
     nodes.clock(2).set_error_ms(0);
     wait_for_clock_problems(&nodes, &[]).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,12 +72,11 @@ async fn node_that_starts_with_a_fast_clock_publishes_no_schedule_early() {
     until("an event", || async { !nodes.fetch_all(0, STAMPED).await.is_empty() }).await;
     assert_eq!(values(&nodes.fetch_all(0, STAMPED).await), ["now"]);
     wait_for_clock_problems(&nodes, &[(3, "30 days ahead")]).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transaction_survives_a_coordinator_with_a_fast_clock() {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     let client = cluster.client.clone();
     let mut producer = Producer::init(&client, "billing", Protocol::Tv2).await;
     producer.write(0, "bill").await;
@@ -87,7 +85,6 @@ async fn transaction_survives_a_coordinator_with_a_fast_clock() {
     cluster.nodes.transfer(COORDINATOR, 0, next).await;
     producer.end(COMMIT).await;
     assert_eq!(client.committed(0).await, ["bill"]);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,5 +100,4 @@ async fn append_time_stamps_recover_after_a_single_node_had_a_fast_clock() {
     nodes.run(0).await;
     producer.send("after the correction").await.unwrap().await.unwrap();
     assert_eq!(stamps_in_hours_ahead(&nodes).await, [48, 0]);
-    nodes.stop_all().await;
 }

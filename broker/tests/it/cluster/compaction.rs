@@ -112,7 +112,6 @@ async fn follower_that_missed_a_compaction_gets_the_same_live_records() {
     nodes.stop_all().await;
     nodes.run_all().await;
     assert_live_records(&nodes, behind, &live, 160).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,7 +144,6 @@ async fn interrupted_segment_transfer_restarts_and_leaves_no_partial_log() {
     let leader = nodes.leader(group).await;
     until_caught_up(&nodes, behind, leader, group).await;
     assert_live_records(&nodes, behind, &live, 155).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,7 +183,6 @@ async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
     nodes.stop_all().await;
     nodes.run_all().await;
     assert_live_records(&nodes, wiped, &live, 160).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -221,12 +218,11 @@ async fn compact_and_delete_policy_bounds_the_size_and_survives_a_restart() {
         nodes.stop_all().await;
         nodes.run_all().await;
     }
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fences_and_idempotency_keys_outlive_compacted_entries() {
-    let mut nodes = start().await;
+    let nodes = start().await;
     let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
     let (old, new) = (client.producer(TOPIC).build(), client.producer(TOPIC).build());
     let keyed = || old.fence("writer").idempotency_key("first").send(("key-0", "superseded"));
@@ -243,5 +239,4 @@ async fn fences_and_idempotency_keys_outlive_compacted_entries() {
     let error = old.fence("writer").send(("key-0", "zombie")).await.unwrap_err();
     assert_eq!(error.reason(), "WRITER_FENCED");
     assert_live_records(&nodes, 0, &live, 60).await;
-    nodes.stop_all().await;
 }

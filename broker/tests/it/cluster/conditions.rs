@@ -185,7 +185,6 @@ async fn any_node_serves_conditions_once_all_are_upgraded() {
         assert_eq!(produce(request(valid.clone())).await.unwrap().acks[0].base_offset, offset);
         assert!(produce(request(valid)).await.unwrap().acks[0].duplicate);
     }
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -207,5 +206,4 @@ async fn http_publish_with_an_idempotency_key_is_accepted_and_marked_below_level
         let is_marked = response.header("idempotency-key-ignored").is_some();
         assert_eq!((response.code, is_marked), (code, code == 201), "{response:?}");
     }
-    nodes.stop_all().await;
 }

@@ -57,12 +57,11 @@ async fn retry_is_deduplicated_by_a_new_leader_and_after_a_full_restart() {
     }
     let fetched = nodes.clients(0).fetch("orders", 0, start()).await.unwrap();
     assert_eq!(values(&fetched.records), ["a", "b"]);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_leader_rejects_gaps_unknown_producers_and_old_epochs() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let nodes = Nodes::start(|_| {}).await;
     nodes.clients(0).create_topic("orders", 1).await;
     let group = nodes.groups("orders")[0];
     let id = new_producer(&nodes).await;
@@ -91,5 +90,4 @@ async fn every_leader_rejects_gaps_unknown_producers_and_old_epochs() {
     }
     let fetched = nodes.clients(0).fetch("orders", 0, start()).await.unwrap();
     assert_eq!(values(&fetched.records), ["a", "b"]);
-    nodes.stop_all().await;
 }

@@ -124,7 +124,6 @@ async fn directory_of_another_cluster_exits_with_2_and_names_both_clusters() {
     // The cluster is unaffected and accepts its own node again.
     nodes.clients(0).publish("orders", 0, &["x"]).await;
     nodes.run_all().await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,7 +151,6 @@ async fn stale_copy_of_a_directory_is_rejected_while_the_others_serve() {
     nodes.clients(0).publish("orders", 0, &["y"]).await;
     nodes.config(2).node.data_dir = current;
     nodes.run_all().await;
-    nodes.stop_all().await;
 }
 
 async fn publish(client: &Client, numbers: std::ops::Range<u32>) {

@@ -18,7 +18,6 @@ async fn every_acks_level_succeeds_with_one_node_down() {
         assert_eq!((ack.base_offset, ack.reached()), (offset, acks));
         assert_eq!(ack.leader_epoch, nodes.status(leader, group).leader_epoch);
     }
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,5 +74,4 @@ async fn quorum_acks_fail_with_two_nodes_down_and_acknowledged_events_survive() 
             "{value} was rejected but is stored: {found:?}"
         );
     }
-    nodes.stop_all().await;
 }

@@ -143,7 +143,6 @@ async fn restarted_old_majority_loses_no_write_acknowledged_after_recovery() {
     nodes.run_all().await;
     wait_healthy(&nodes.clients(1)).await;
     assert_holds(&nodes.clients(1), "orders", &acknowledged).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,7 +194,6 @@ async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
         assert_set_aside(&nodes.config(index).node.data_dir, orders, &before).await;
     }
     assert_holds(&nodes.clients(2), "orders", &[before, after]).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -238,7 +236,6 @@ async fn recovery_from_older_metadata_reuses_no_id() {
     nodes.run(unknown).await;
     let why = soon("the unknown node exiting", nodes.broker(unknown).wait_fatal()).await;
     assert!(why.contains("node 4 is not in the cluster"), "{why}");
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -260,7 +257,6 @@ async fn metadata_of_an_older_release_is_recovered_once_the_running_nodes_are_up
     assert!(nodes.broker(0).node().feature_level() >= 6);
     nodes.run_all().await;
     wait_healthy(&nodes.clients(1)).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

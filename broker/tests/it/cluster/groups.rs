@@ -127,5 +127,4 @@ async fn coordinator_without_a_majority_rejects_heartbeats() {
         Some(Err(status)) => assert_eq!(reason(&status), "NOT_COORDINATOR"),
         other => panic!("{other:?}"),
     }
-    nodes.stop_all().await;
 }

@@ -94,7 +94,6 @@ async fn restarted_node_is_ready_only_once_it_has_caught_up() {
     assert_eq!(nodes.status(2, raft_group).log_end_offset, EVENTS);
     nodes.stop_all().await;
     nodes.run_all().await;
-    nodes.stop_all().await;
 }
 
 async fn until_committed(nodes: &Nodes, raft_group: u64, end_offset: u64) {
@@ -122,5 +121,4 @@ async fn partition_without_a_majority_does_not_keep_a_node_unready() {
     nodes.run(1).await;
     nodes.all_ready().await;
     assert!(!nodes.replica(0, raft_group).is_leader());
-    nodes.stop_all().await;
 }

@@ -12,7 +12,7 @@ use crate::kafka::transactions::start_node;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redpanda_batch_retried_at_a_new_leader_is_not_duplicated() {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     let client = cluster.client.clone();
     for protocol in Protocol::BOTH {
         let mut producer = Producer::init(&client, "shop", protocol).await;
@@ -23,7 +23,6 @@ async fn redpanda_batch_retried_at_a_new_leader_is_not_duplicated() {
         producer.end(COMMIT).await;
     }
     assert_eq!(client.committed(0).await, ["a", "b", "a", "b"]);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,12 +45,11 @@ async fn redpanda_offset_of_an_uncommitted_entry_is_never_returned() {
     assert_eq!(produced(&client.call(12, &batch).await), (OK, 1));
     producer.end(COMMIT).await;
     assert_eq!(client.committed(0).await, ["replicated", "without a majority"]);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redpanda_aborted_records_are_not_read_from_any_leader() {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     let client = cluster.client.clone();
     let mut aborting = Producer::init(&client, "aborting", Protocol::Tv1).await;
     let mut committing = Producer::init(&client, "committing", Protocol::Tv2).await;
@@ -69,7 +67,6 @@ async fn redpanda_aborted_records_are_not_read_from_any_leader() {
         assert_eq!(client.committed_from(0, 2, 1 << 20).await, ["next"]);
         assert_eq!(values(&cluster.nodes.fetch_all(0, TOPIC).await), ["interleaved", "next"]);
     }
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,12 +89,11 @@ async fn redpanda_commit_is_not_lost_if_all_nodes_stop_before_its_markers() {
         assert_eq!(client.ends(partition).await, (2, 2), "a resent marker is not appended again");
     }
     assert_eq!(client.group_offset(true).await, (OK, 4));
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redpanda_commit_retried_at_a_new_coordinator_succeeds() {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     for protocol in Protocol::BOTH {
         let mut producer = Producer::init(&cluster.client, "shop", protocol).await;
         producer.write(0, "committed").await;
@@ -108,7 +104,6 @@ async fn redpanda_commit_retried_at_a_new_coordinator_succeeds() {
         assert_eq!(retrying.epoch, producer.epoch);
     }
     assert_eq!(cluster.client.committed(0).await, ["committed"; 2]);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,7 +122,6 @@ async fn bufstream_stable_offset_is_current_after_a_restart() {
     for partition in [0, 1] {
         assert_eq!(client.committed(partition).await, ["committed"]);
     }
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -97,7 +97,6 @@ async fn open_transaction_survives_the_loss_of_its_coordinator_and_leaders() {
     assert_eq!(client.committed(0).await, ["old before", "new before", "old after"]);
     assert_eq!(client.committed(1).await, ["new after"]);
     assert_eq!(client.group_offset(true).await, (OK, 7));
-    cluster.nodes.stop_all().await;
 }
 
 /// A librdkafka consumer gives up if the node that was named rejects its OffsetFetch.
@@ -117,7 +116,6 @@ async fn coordinator_lookup_names_no_node_while_there_is_no_leader() {
     .await;
     let code = cluster.connect(remaining).await.try_call(3, &lookup).await;
     assert_eq!(code, COORDINATOR_NOT_AVAILABLE);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -182,7 +180,6 @@ async fn outcome_is_final_while_its_markers_are_in_flight() {
     client.expect(12, &next, OK).await;
     assert_eq!(client.committed(0).await, ["committed"]);
     assert_eq!(client.ends(0).await, (4, 4));
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -211,7 +208,6 @@ async fn batch_that_waits_for_its_coordinator_does_not_block_the_connection() {
     })
     .await;
     drop(replica);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -233,7 +229,6 @@ async fn requests_without_a_coordinator_get_only_errors_that_clients_retry() {
     committing.end(COMMIT).await;
     client.expect(12, &first, OK).await;
     assert_eq!(client.committed(0).await, ["committed"]);
-    cluster.nodes.stop_all().await;
 }
 
 /// Asserts that a new node rejects transactional requests while the cluster has an older node.
@@ -289,5 +284,4 @@ async fn transactions_start_to_work_when_the_last_node_is_upgraded() {
     cluster.nodes.set_level(2, FEATURE_LEVEL);
     cluster.nodes.run_all().await;
     assert_transactions_work(&cluster.client).await;
-    cluster.nodes.stop_all().await;
 }

@@ -89,7 +89,7 @@ async fn until_replicated(nodes: &Nodes, index: usize, group: u64, end: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn event_published_through_one_protocol_is_read_through_all() {
-    let mut nodes = Nodes::start(all_protocols).await;
+    let nodes = Nodes::start(all_protocols).await;
     let (_, leader) = create(&nodes, large_topic()).await;
     // Requests to a follower are forwarded.
     let follower = (leader + 1) % 3;
@@ -132,22 +132,20 @@ async fn event_published_through_one_protocol_is_read_through_all() {
         assert!(console.body.contains("/topics/scans/0/5"), "the newest event is listed");
         assert!(http(&nodes, index, "GET", "/topics/scans/0/5/value", "").await.body == sent[5]);
     }
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn text_that_escapes_would_inflate_is_sent_as_base64() {
-    let mut nodes = Nodes::start(all_protocols).await;
+    let nodes = Nodes::start(all_protocols).await;
     create(&nodes, large_topic()).await;
     publish(&connect(&nodes, 0).await, vec![0; 6 << 20]).await;
     let page = http(&nodes, 0, "GET", "/v1/topics/scans/events?partition=0&from=0", "").await;
     assert!(page.json()["events"][0]["value"]["base64"] == *"A".repeat(8 << 20));
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_limit_applies_to_the_batch_as_it_is_stored() {
-    let mut nodes = Nodes::start(all_protocols).await;
+    let nodes = Nodes::start(all_protocols).await;
     let value = text(1, EVENT_BYTES);
     let (plain, compressed) =
         (encode(Compression::None, &value), encode(Compression::Zstd, &value));
@@ -163,12 +161,11 @@ async fn kafka_limit_applies_to_the_batch_as_it_is_stored() {
         let produced = kafka(&nodes, leader).await.produce(name, -1, batch.clone()).await;
         assert_eq!(produced.0, code, "{name}");
     }
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_events_pass_limits_that_are_smaller_than_one_of_them() {
-    let mut nodes = Nodes::start(|config| {
+    let nodes = Nodes::start(|config| {
         all_protocols(config);
         config.limits.in_flight_bytes_per_connection = 4 << 20;
         config.limits.in_flight_bytes = 4 << 20;
@@ -191,7 +188,6 @@ async fn concurrent_events_pass_limits_that_are_smaller_than_one_of_them() {
     for index in 0..3 {
         until_replicated(&nodes, index, group, 13).await;
     }
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,7 +219,6 @@ async fn follower_catches_up_and_is_repaired() {
         let value = value_at(&client, i64::try_from(number).unwrap()).await;
         assert!(value == text(number, bytes), "{number}");
     }
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,12 +236,11 @@ async fn compaction_keeps_the_last_event_on_every_replica() {
     until_replicated(&nodes, behind, group, 6).await;
     nodes.transfer(TOPIC, 0, behind).await;
     until("a compacted follower", || async { value_at(&client, 0).await == last }).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn released_rust_client_loses_only_the_partition_that_it_cannot_read() {
-    let mut nodes = Nodes::start(all_protocols).await;
+    let nodes = Nodes::start(all_protocols).await;
     let (_, leader) = create(&nodes, large_topic()).await;
     let clients = nodes.clients(leader);
     clients.publish(TOPIC, 0, &["small"]).await;
@@ -265,7 +259,6 @@ async fn released_rust_client_loses_only_the_partition_that_it_cannot_read() {
     let error = subscription.revoked().await.error.unwrap();
     assert_eq!((&*error.reason, error.retriable), ("TOO_LARGE", false));
     assert!(error.message.contains("upgrade"), "{}", error.message);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -298,5 +291,4 @@ async fn limit_can_be_raised_only_after_the_last_node_is_upgraded() {
     // This producer still has the old limit.
     producer.send(value).await.unwrap().await.unwrap();
     until_replicated(&nodes, 2, group, 1).await;
-    nodes.stop_all().await;
 }

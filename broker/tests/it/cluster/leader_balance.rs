@@ -25,5 +25,4 @@ async fn node_that_is_catching_up_on_one_topic_leads_no_other() {
     let leads = |group: &u64| node.view().leaders.get(group).is_some_and(|it| it.0 == node.id());
     until("the preferred leader", || async { idle.iter().any(leads) }).await;
     assert!(nodes.checks(2).contains("ok sync"), "{}", nodes.checks(2));
-    nodes.stop_all().await;
 }

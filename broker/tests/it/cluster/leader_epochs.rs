@@ -76,7 +76,7 @@ impl Transferred {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn librdkafka_is_never_given_an_election_as_the_end_of_an_epoch() {
-    let mut cluster = Transferred::start().await;
+    let cluster = Transferred::start().await;
     let ((_, old), (leader, new)) = (cluster.former, cluster.current);
     let mut conn = cluster.connect(leader).await;
     assert_eq!(conn.epoch_end(2, new, old).await, (0, new, 2));
@@ -84,7 +84,6 @@ async fn librdkafka_is_never_given_an_election_as_the_end_of_an_epoch() {
     for version in [3, 4] {
         assert_eq!(conn.epoch_end(version, new, old).await, (0, old, 1));
     }
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,12 +98,11 @@ async fn leader_without_a_majority_does_not_deny_a_later_epoch() {
     let responses =
         tokio::join!(librdkafka.epoch_end(2, epoch, later), java.epoch_end(4, epoch, later));
     assert!(responses.0.0 != 0 && responses.1.0 != 0, "{responses:?}");
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_serves_only_clients_that_know_the_current_epoch() {
-    let mut cluster = Transferred::start().await;
+    let cluster = Transferred::start().await;
     let ((follower, old), (_, new)) = (cluster.former, cluster.current);
     let mut conn = cluster.connect(follower).await;
     let mut fetch = async |epoch| {
@@ -114,5 +112,4 @@ async fn follower_serves_only_clients_that_know_the_current_epoch() {
     for epoch in [-1, old, new + 1] {
         assert_eq!(fetch(epoch).await.error_code, NOT_LEADER_OR_FOLLOWER, "{epoch}");
     }
-    cluster.nodes.stop_all().await;
 }

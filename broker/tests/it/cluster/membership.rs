@@ -150,7 +150,6 @@ async fn new_node_joins_through_its_seeds_as_a_full_member() {
             .is_ok_and(|page| values(&page.records) == ["hello"])
     })
     .await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,7 +204,6 @@ async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
     let page = values(&nodes.fetch_all(stays[0], "orders").await);
     let found: Vec<&String> = page.iter().filter(|value| acknowledged.contains(value)).collect();
     assert_eq!(found, acknowledged.iter().collect::<Vec<_>>(), "once each, in order");
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,7 +225,6 @@ async fn dead_node_is_replaced_by_a_fresh_one() {
     }
     nodes.transfer("orders", 0, fourth).await;
     assert_eq!(values(&nodes.fetch_all(fourth, "orders").await), ["kept"]);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -252,7 +249,6 @@ async fn wiped_node_is_rejected_until_add_node() {
     nodes.stop_all().await;
     nodes.run_all().await;
     healthy(&nodes, 2).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -284,8 +280,6 @@ async fn partition_count_can_increase_but_not_decrease() {
     assert_eq!(reason(&fewer), "INVALID_ARGUMENT");
     let same = nodes.clients(0).topics().update(update(4)).await.unwrap().into_inner();
     assert_eq!(same.topic.unwrap().partitions.len(), 4);
-    let mut nodes = nodes;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -333,5 +327,4 @@ async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
         nodes.broker(0).node().view().leaders.values().filter(|(node, _)| *node == 4).count() >= 2
     })
     .await;
-    nodes.stop_all().await;
 }

@@ -40,6 +40,17 @@ pub(crate) struct Nodes {
     dirs: Vec<TempDir>,
 }
 
+impl Drop for Nodes {
+    /// Stops the nodes' threads before their directories are deleted. A graceful stop would take
+    /// much longer: the last node waits in vain for a follower to take over its leaderships.
+    fn drop(&mut self) {
+        // After a failure, a stuck thread must not hide the panic.
+        if !std::thread::panicking() {
+            self.running().for_each(Broker::abandon);
+        }
+    }
+}
+
 impl Nodes {
     /// Configures three nodes without starting them.
     pub(crate) fn prepare(change: impl Fn(&mut Config)) -> Self {

@@ -49,7 +49,7 @@ fn numbers(values: std::ops::Range<u32>) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_copy_of_a_partition_cannot_be_replaced() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 1).await;
     publish(&nodes, 0..5).await;
     let holder = nodes.leader(group).await;
@@ -59,12 +59,11 @@ async fn only_copy_of_a_partition_cannot_be_replaced() {
         "{why}"
     );
     assert_eq!(read(&nodes, group).await, numbers(0..5));
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_are_replaced_one_at_a_time_without_data_loss() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, 0..5).await;
     // Request all replacements concurrently, as a careless script might. Rejected ones change
@@ -81,7 +80,6 @@ async fn replicas_are_replaced_one_at_a_time_without_data_loss() {
         until_safe(&nodes, 0).await;
     }
     assert_eq!(read(&nodes, group).await, numbers(0..5));
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,7 +105,6 @@ async fn reassignment_to_a_dead_node_is_rejected() {
     .await;
     publish(&nodes, 5..7).await;
     assert_eq!(read(&nodes, group).await, numbers(0..7));
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,16 +132,14 @@ async fn health_check_is_safe_only_after_a_wiped_node_has_caught_up() {
         );
     }
     assert_eq!(read(&nodes, group).await, numbers(0..20));
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn add_node_is_rejected_for_a_live_node() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let nodes = Nodes::start(|_| {}).await;
     let request = v1::AddNodeRequest { node_id: 2 };
     let refused = nodes.clients(0).cluster().add_node(request).await.unwrap_err();
     assert!(refused.message().contains("node 2 is alive and has its data"), "{refused}");
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,18 +159,16 @@ async fn node_is_unsafe_to_stop_while_another_is_down() {
     let request = v1::CheckHealthRequest { without_node_id: 9 };
     let unknown = nodes.clients(0).cluster().check_health(request).await.unwrap_err();
     assert!(unknown.message().contains("there is no node 9"), "{unknown}");
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_is_rejected_right_after_an_election() {
     // A new leader reports its followers' progress only after a few ticks. Long ticks put the
     // request inside that interval.
-    let mut nodes = Nodes::start(|config| config.raft.tick_ms = 200).await;
+    let nodes = Nodes::start(|config| config.raft.tick_ms = 200).await;
     create_in_small_segments(&nodes, 3).await;
     let refused = recover(&nodes, 1).await.unwrap_err();
     assert!(refused.message().contains("the group has a leader"), "{refused}");
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -207,7 +200,6 @@ async fn partition_without_a_majority_is_recovered_from_the_last_replica() {
     nodes.stop_all().await;
     nodes.run_all().await;
     assert_eq!(read(&nodes, group).await, numbers(0..8));
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -228,5 +220,4 @@ async fn metadata_group_is_recovered_from_one_node() {
         nodes.broker(0).node().metadata_leader() == 1
     })
     .await;
-    nodes.stop_all().await;
 }

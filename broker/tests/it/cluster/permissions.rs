@@ -51,7 +51,6 @@ async fn revoked_key_is_rejected_by_every_node_and_its_streams_end() {
         let refused = at(index).connect().await.unwrap_err();
         assert_eq!(refused.reason(), reason::NOT_AUTHENTICATED, "{refused}");
     }
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,5 +79,4 @@ async fn health_counts_a_hidden_topic_without_naming_it() {
         report.contains("of this node's (orders, (hidden))")
     };
     until("the unavailable topics", report).await;
-    nodes.stop_all().await;
 }

@@ -80,7 +80,6 @@ async fn partition_moves_away_from_its_leader_under_load() {
     nodes.stop_all().await;
     nodes.run_all().await;
     nodes.leader(group).await;
-    nodes.stop_all().await;
 }
 
 fn moved_from(nodes: &Nodes) -> Vec<u64> {
@@ -128,12 +127,11 @@ async fn replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
         health.get_health(v1::GetHealthRequest {}).await.unwrap().into_inner().healthy
     })
     .await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_in_service_is_set_aside_when_it_is_replaced() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
     publish_each(&nodes, ["first".to_owned()]).await;
@@ -157,5 +155,4 @@ async fn replica_in_service_is_set_aside_when_it_is_replaced() {
     let leader = nodes.leader(group).await;
     assert_eq!(nodes.replica(leader, group).members().voters.len(), 3);
     assert!(!nodes.replica(leader, group).members().voters.contains(&old));
-    nodes.stop_all().await;
 }

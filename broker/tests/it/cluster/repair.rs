@@ -78,7 +78,6 @@ async fn corruption_found_at_startup_is_repaired_without_loss() {
         health.get_health(v1::GetHealthRequest {}).await.unwrap().into_inner().healthy
     })
     .await;
-    nodes.stop_all().await;
 }
 
 /// How long the partition must stay leaderless: several election timeouts.
@@ -141,12 +140,11 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     .await;
     nodes.transfer("orders", 0, victim).await;
     assert_eq!(nodes.fetch_all(victim, "orders").await, before);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corruption_on_a_leader_is_found_by_the_scrubber_and_repaired() {
-    let mut nodes = Nodes::start(|config| {
+    let nodes = Nodes::start(|config| {
         stable_leaders(config);
         config.storage.scrub_bytes_per_s = 1 << 30;
     })
@@ -169,7 +167,6 @@ async fn corruption_on_a_leader_is_found_by_the_scrubber_and_repaired() {
     );
     nodes.transfer("orders", 0, leader).await;
     assert_eq!(nodes.fetch_all(leader, "orders").await, before);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -214,12 +211,11 @@ async fn unrepairable_replica_is_replaced_once_the_others_are_healthy() {
     .await;
     nodes.transfer("orders", 0, victim).await;
     assert_eq!(nodes.fetch_all(victim, "orders").await, before);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unrepairable_corruption_is_reported_and_never_served_or_truncated() {
-    let mut nodes = Nodes::start(|config| config.storage.scrub_bytes_per_s = 0).await;
+    let nodes = Nodes::start(|config| config.storage.scrub_bytes_per_s = 0).await;
     let group = create_in_small_segments(&nodes, 1).await;
     let index = nodes.leader(group).await;
     publish(&nodes, 12).await;
@@ -250,7 +246,6 @@ async fn unrepairable_corruption_is_reported_and_never_served_or_truncated() {
     let problems = health.unwrap().into_inner().problems.join("\n");
     assert!(problems.contains("orders/0 is quarantined on node"), "{problems}");
     assert_eq!(segments(&dir), files, "nothing is truncated or removed");
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -303,5 +298,4 @@ async fn damaged_metadata_replica_waits_if_automatic_replacement_is_off() {
     nodes.config(1).cluster.replace_damaged = true;
     nodes.run(1).await;
     nodes.all_ready().await;
-    nodes.stop_all().await;
 }

@@ -65,7 +65,6 @@ async fn node_that_is_cut_off_stops_serving_until_it_rejoins() {
 
     rig.set_reachable(index, true);
     rig.until(index, &ada, Outcome::Accepted).await;
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,7 +94,6 @@ async fn node_that_missed_enabling_auth_rejects_anonymous_clients() {
     admin.set_auth(Auth::On).await.unwrap();
     tokio::time::sleep(DELAY).await;
     assert_eq!(anonymous(&rig).await, Err(Code::Unavailable));
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,7 +109,6 @@ async fn node_with_an_empty_directory_accepts_no_login_before_it_has_joined() {
     assert_eq!(login.err(), Some(Outcome::Unavailable));
     let anonymous = rig.access(2).get_auth(v1::GetAuthRequest {}).await;
     assert_eq!(anonymous.unwrap_err().code(), Code::Unavailable);
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,7 +121,6 @@ async fn cluster_without_users_serves_without_a_metadata_majority() {
     tokio::time::sleep(DELAY).await;
     rig.nodes.produce(index, "orders", v1::Acks::QuorumFsync, "served", 0).await.unwrap();
     assert_eq!(values(&rig.nodes.fetch_all(index, "orders").await), ["served"]);
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,7 +175,6 @@ async fn limits_hold_under_concurrent_changes_through_all_nodes() {
     let sockets = [admin, rig.socket(1).await, rig.socket(2).await];
     let removed = join_all(sockets.iter().zip(names).map(|(it, name)| it.remove_user(name))).await;
     assert_eq!(removed.iter().filter(|result| result.is_ok()).count(), 2, "{removed:?}");
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,7 +198,6 @@ async fn users_are_managed_during_a_rolling_upgrade() {
             rig.until(index, &revoked, Outcome::Denied).await;
         }
     }
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -240,5 +234,4 @@ async fn console_session_is_valid_on_every_node_and_through_restarts_until_the_l
     rig.nodes.stop(2).await;
     let without_majority = browser.post(console(&rig, 0), "/logout", "").await;
     assert!(without_majority.header("set-cookie").unwrap().contains("Max-Age=0"));
-    rig.nodes.stop_all().await;
 }

@@ -114,7 +114,7 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_accepts_only_the_subjects_schemas_and_tombstones_through_every_node() {
-    let mut cluster = Cluster::start("id").await;
+    let cluster = Cluster::start("id").await;
     let (own, foreign) = (cluster.register(SUBJECT, 1).await, cluster.register("other", 2).await);
     // Producers may still use a version that is soft-deleted.
     cluster.client.schemas().delete(SUBJECT, Some(1)).await.unwrap();
@@ -163,12 +163,11 @@ async fn grpc_accepts_only_the_subjects_schemas_and_tombstones_through_every_nod
     }
     assert_eq!(cluster.stored().await, [cluster.valid.as_str(), "", "by header"].repeat(6));
     assert_eq!(cluster.rejections().await, 3 * 4 * 2);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_names_the_record_under_every_codec_and_format() {
-    let mut cluster = Cluster::start("id").await;
+    let cluster = Cluster::start("id").await;
     let (kafka, valid) = (&cluster.kafka, cluster.valid.as_str());
     // The larger size is decompressed off the connection's task.
     let large = valid.to_owned() + &"x".repeat(900_000);
@@ -198,12 +197,11 @@ async fn kafka_names_the_record_under_every_codec_and_format() {
     let confluent = |value| new_topic("copied", &[("confluent.value.schema.validation", value)]);
     assert_eq!(conn.create_one(confluent("true"), true).await, INVALID_CONFIG);
     assert_eq!(conn.create_one(confluent("false"), true).await, OK);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transaction_continues_after_aborting_a_rejected_batch() {
-    let mut cluster = Cluster::start("id").await;
+    let cluster = Cluster::start("id").await;
     for (protocol, name) in Protocol::BOTH.into_iter().zip(["first", "second"]) {
         let mut producer = Producer::init(&cluster.kafka, name, protocol).await;
         assert_eq!(producer.try_add(0).await, OK);
@@ -216,12 +214,11 @@ async fn transaction_continues_after_aborting_a_rejected_batch() {
     }
     let valid = cluster.valid.as_str();
     until("the commits", || async { cluster.stored().await == [valid, valid] }).await;
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelined_batches_keep_their_order_with_a_schema_just_registered_elsewhere() {
-    let mut cluster = Cluster::start("id").await;
+    let cluster = Cluster::start("id").await;
     let registry_leader = cluster.nodes.leader(cluster.nodes.groups("__schemas")[0]).await;
     let leader = (registry_leader + 1) % 3;
     cluster.nodes.transfer(TOPIC, 0, leader).await;
@@ -233,12 +230,11 @@ async fn pipelined_batches_keep_their_order_with_a_schema_just_registered_elsewh
         let first = i64::from(round) * 2;
         assert_eq!(conn.produce_pipelined(&requests).await, [first, first + 1]);
     }
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retry_of_a_batch_stored_before_validation_gets_its_original_response() {
-    let mut cluster = Cluster::start("none").await;
+    let cluster = Cluster::start("none").await;
     let send = async |value: &str, sequence: i32| {
         let request = produce_request(0, batch_of(&[value], Some((7, sequence))));
         produced(&cluster.kafka.call(9, &request).await)
@@ -262,12 +258,11 @@ async fn retry_of_a_batch_stored_before_validation_gets_its_original_response() 
     assert_eq!(send(&cluster.valid, 1).await, (OK, 2));
     assert_eq!(cluster.stored().await, ["plain", "keyed", cluster.valid.as_str()]);
     assert_eq!(cluster.rejections().await, 3);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rust_producer_continues_after_a_rejection() {
-    let mut cluster = Cluster::start("id").await;
+    let cluster = Cluster::start("id").await;
     let producer = cluster.client.producer(TOPIC).partition(0).build();
     let send = async |value: &str| producer.send(value.to_owned()).await.unwrap().await;
     for _ in 0..2 {
@@ -276,12 +271,11 @@ async fn rust_producer_continues_after_a_rejection() {
         send(&cluster.valid).await.unwrap();
     }
     assert_eq!(cluster.stored().await, [cluster.valid.as_str(); 2]);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn http_and_the_console_write_nothing_of_a_rejected_request() {
-    let mut cluster = Cluster::start("id").await;
+    let cluster = Cluster::start("id").await;
     let events = json!([{"value": cluster.valid, "partition": 0}, {"value": 1, "partition": 1}]);
     let json = "content-type: application/json\r\n";
     let batch = cluster.post("/v1/topics/TOPIC/batch", json, &events.to_string()).await;
@@ -302,12 +296,11 @@ async fn http_and_the_console_write_nothing_of_a_rejected_request() {
         assert!((200..300).contains(&accepted.code), "{query}: {}", accepted.body);
     }
     assert_eq!(cluster.stored().await, [cluster.valid.as_str()]);
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_events_are_not_validated_again() {
-    let mut cluster = Cluster::start("none").await;
+    let cluster = Cluster::start("none").await;
     let (admin, clients) = (cluster.client.admin(), cluster.nodes.clients(0));
     let queue = Queue::new(&clients);
     queue.create(&[]).await.unwrap();
@@ -334,5 +327,4 @@ async fn acknowledged_events_are_not_validated_again() {
     let saved = [StoredBatch::parse(saved.into()).unwrap()];
     admin.restore_batches("reminders", 0, 1, &saved, 2).await.unwrap();
     assert_eq!(reminders().await, ["due", "saved"]);
-    cluster.nodes.stop_all().await;
 }

@@ -132,7 +132,7 @@ async fn any_node_serves_the_registry_and_a_watch_reports_changes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_metadata_leader_restarts_every_lease() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let nodes = Nodes::start(|_| {}).await;
     register(&nodes.clients(0), instance("a", LEASE)).await.unwrap();
     // The lease is never renewed, but every leader is replaced before it would expire.
     let since = SystemClock::new();
@@ -150,7 +150,6 @@ async fn new_metadata_leader_restarts_every_lease() {
     }
     // The last leader stays long enough to expire the lease.
     until_listed_everywhere(&nodes, &[]).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,7 +177,6 @@ async fn registry_requires_all_nodes_upgraded_and_survives_restarts() {
     nodes.run_all().await;
     until_listed_everywhere(&nodes, &["a"]).await;
     renew(&nodes.clients(2), "a").await.unwrap();
-    nodes.stop_all().await;
 }
 
 /// Starts an instance that replies to every request with its own name. Returns its stream's sender
@@ -249,5 +247,4 @@ async fn request_prefers_a_local_instance_and_falls_back_to_a_remote_one() {
         call_service(&clients[0]).await.is_err_and(|refused| reason(&refused) == "NO_RESPONDERS")
     })
     .await;
-    nodes.stop_all().await;
 }

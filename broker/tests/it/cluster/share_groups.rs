@@ -52,5 +52,4 @@ async fn members_and_acknowledgements_survive_the_loss_of_coordinator_and_leader
     client.expect(1, &heartbeat_request("a", member.member_epoch), OK).await;
     let after = accept_one(&cluster, &mut member, &[(lost + 1) % 3, (lost + 2) % 3]).await;
     assert_ne!(before, after);
-    cluster.nodes.stop_all().await;
 }

@@ -85,7 +85,7 @@ async fn audit_records(admin: &Admin, user: &str) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_permission_allows_exactly_its_calls() {
     const READ: &str = "list id version versions lookup check settings";
-    let mut cluster = Cluster::start().await;
+    let cluster = Cluster::start().await;
     let cases: [(&[&str], &str, &str); 8] = [
         (&["publish topic *", "consume topic *", "admin topic *", "see cluster"], "", ""),
         (&["publish subject orders", "admin subject salaries-*"], "", ""),
@@ -116,12 +116,11 @@ async fn each_permission_allows_exactly_its_calls() {
         let allowed: Vec<&str> = outcomes.iter().filter(|it| it.1).map(|it| it.0).collect();
         assert_eq!(allowed.join(" "), format!("{reads} {writes}").trim(), "{permissions:?}");
     }
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hidden_subject_is_not_revealed_by_lists_ids_references_or_errors() {
-    let mut cluster = Cluster::start().await;
+    let cluster = Cluster::start().await;
     // This subject sorts first, and shares the schema of the visible one.
     cluster.root.schemas().register("archive-value", &avro("Order")).await.unwrap();
     let schemas = cluster.user("shop", &["publish subject orders-*"], 1).await;
@@ -145,12 +144,11 @@ async fn hidden_subject_is_not_revealed_by_lists_ids_references_or_errors() {
     assert!(denial(SALARIES).await.contains("broker-cli user may shop consume subject NAME"));
     let referring = avro("Refund").references([Reference::new("Pay", SALARIES, 1)]);
     assert!(!is_allowed(schemas.register("orders-refunds", &referring).await));
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_and_denials_are_audited() {
-    let mut cluster = Cluster::start().await;
+    let cluster = Cluster::start().await;
     let schemas = cluster.user("ops", &["publish subject refunds", "admin subject *"], 2).await;
     let level = || SettingsChange::default().compatibility(Compatibility::Full);
     let id = schemas.register("refunds", &avro("Refund")).await.unwrap().version.id;
@@ -179,12 +177,11 @@ async fn changes_and_denials_are_audited() {
     let denials = texts("why");
     assert_eq!(denials.len(), 1, "{denials:?}");
     assert!(denials[0].ends_with("user may ops publish subject orders-value"), "{denials:?}");
-    cluster.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn observe_allows_a_read_by_id_and_records_the_missing_permission() {
-    let mut cluster = Cluster::start().await;
+    let cluster = Cluster::start().await;
     cluster.root.admin().set_auth(Auth::Observe).await.unwrap();
     let schemas = cluster.user("billing", &[], 1).await;
     schemas.get(cluster.order_id).await.unwrap();
@@ -192,5 +189,4 @@ async fn observe_allows_a_read_by_id_and_records_the_missing_permission() {
     let denial = records.iter().find(|it| it["why"].is_string()).unwrap();
     assert_eq!(denial["on"], "subject 'orders-value'");
     assert_eq!((&denial["operation"], &denial["allowed"]), (&json!("READ"), &json!(false)));
-    cluster.nodes.stop_all().await;
 }

@@ -78,7 +78,6 @@ async fn cluster_forms_and_grows_with_mutual_tls() {
     soon("joining", nodes.broker(fourth).wait_ready()).await;
     assert_eq!(nodes.broker(fourth).node().id(), 4, "the id comes from the certificate");
     nodes.clients(fourth).publish("orders", 0, &["z"]).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,7 +97,6 @@ async fn node_without_a_certificate_cannot_join() {
     })
     .await;
     assert_eq!(nodes.broker(0).node().view().nodes.len(), 3);
-    nodes.stop_all().await;
 }
 
 /// Both halves of a stream, which must stay open until the sent messages arrive.
@@ -251,7 +249,6 @@ async fn raft_messages_that_impersonate_a_node_are_rejected() {
         .expect("the certificate matches the claimed node");
     until("the Raft term increasing", || async { nodes.status(0, 0).leader_epoch > 1_000 }).await;
     assert!(nodes.status(0, 0).leader_epoch < 2_000);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -344,5 +341,4 @@ async fn cluster_ca_is_rotated_without_downtime() {
     for partition in 0..3 {
         nodes.clients(1).publish("orders", partition, &["y"]).await;
     }
-    nodes.stop_all().await;
 }

@@ -15,7 +15,7 @@ fn create(name: &str, partitions: u32, replication_factor: u32) -> v1::TopicServ
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_and_leaders_of_new_topics_are_spread_evenly() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let nodes = Nodes::start(|_| {}).await;
     let clients = nodes.clients(1);
     for (name, partitions, factor) in [("wide", 6, 3), ("narrow", 3, 2), ("single", 3, 1)] {
         clients.topics().create(create(name, partitions, factor)).await.unwrap();
@@ -47,12 +47,11 @@ async fn replicas_and_leaders_of_new_topics_are_spread_evenly() {
     assert_eq!(reason(&refused), "INVALID_ARGUMENT");
     let refused = clients.topics().create(create("wide", 1, 1)).await.unwrap_err();
     assert_eq!(reason(&refused), "TOPIC_EXISTS");
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_loses_the_race_to_create_a_topic_knows_the_topic() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let nodes = Nodes::start(|_| {}).await;
     for name in (0..20).map(|round| format!("orders-{round}")) {
         let create = async |index: usize| {
             let node = nodes.broker(index).node();
@@ -64,7 +63,6 @@ async fn node_that_loses_the_race_to_create_a_topic_knows_the_topic() {
         results.sort_unstable();
         assert_eq!(results, [Ok(()), Err("TOPIC_EXISTS"), Err("TOPIC_EXISTS")]);
     }
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,5 +126,4 @@ async fn deleted_topic_is_removed_from_every_disk_and_recreated_with_a_new_id() 
     };
     let refused = clients.consumer().fetch(request).await.unwrap_err();
     assert_eq!(reason(&refused), "TOPIC_ID_MISMATCH");
-    nodes.stop_all().await;
 }

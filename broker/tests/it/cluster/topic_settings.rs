@@ -79,12 +79,11 @@ async fn rejected_topic_is_not_auto_created_by_any_node_or_protocol() {
     assert_eq!(conn.look_up_or_create("validated").await, 0, "validation changes nothing");
     assert_eq!(conn.create_one(new_topic("setting", &[]), false).await, 0);
     publish(&nodes, "setting", &["a"]).await.unwrap();
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cleanup_policy_changes_in_both_directions_on_a_live_topic() {
-    let mut nodes = Nodes::start(configure).await;
+    let nodes = Nodes::start(configure).await;
     let config = [("message.timestamp.type", "LogAppendTime")];
     assert_eq!(connect(&nodes, 1).await.create_one(new_topic(TOPIC, &config), false).await, 0);
     publish(&nodes, TOPIC, &["a", "b", "c", "d", "a", "b", "c", "d"]).await.unwrap();
@@ -107,7 +106,6 @@ async fn cleanup_policy_changes_in_both_directions_on_a_live_topic() {
     })
     .await;
     until_smaller_than(&nodes, 5_000).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,5 +118,4 @@ async fn settings_that_an_older_node_would_ignore_are_rejected_during_an_upgrade
         let status = set(&nodes, &[setting]).await.unwrap_err();
         assert!(status.message().contains("feature level 6"), "{status}");
     }
-    nodes.stop_all().await;
 }

@@ -125,7 +125,6 @@ async fn subscription_beyond_the_new_end_resumes_at_the_truncation_point() {
     expect_truncation(&mut events).await;
     scenario.publish_new().await;
     assert_eq!(take(&mut events, 7).await, new_values());
-    scenario.nodes.stop_all().await;
 }
 
 #[test]
@@ -165,7 +164,6 @@ async fn committed_offsets_beyond_the_truncation_are_rewound_once() {
     scenario.nodes.stop_all().await;
     scenario.nodes.run_all().await;
     assert_eq!(read("ahead", 4).await, new_values()[3..]);
-    scenario.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,7 +183,6 @@ async fn running_group_member_receives_new_events_at_reused_offsets() {
         }
     }
     assert_eq!(values.into_values().collect::<Vec<_>>(), new_values());
-    scenario.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -220,7 +217,6 @@ async fn kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
         assert_eq!(admin.truncated_to("orders", 0, 10, old).await.unwrap(), Some(5));
         assert_eq!(admin.truncated_to("orders", 0, 5, old).await.unwrap(), None);
     }
-    scenario.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -245,5 +241,4 @@ async fn late_commit_of_a_truncated_offset_is_clamped_to_the_truncation_point() 
         .await;
         assert_eq!(admin.group_offsets("billing").await.unwrap()[0].offset, stored, "{epoch}");
     }
-    scenario.nodes.stop_all().await;
 }

@@ -62,7 +62,6 @@ async fn feature_level_rises_after_the_last_node_is_upgraded() {
     nodes.stop_all().await;
     nodes.run_all().await;
     assert_eq!(levels(&nodes, &[0, 1, 2]), [NEXT_LEVEL; 3]);
-    nodes.stop_all().await;
 }
 
 const HOUR_MS: u64 = 3_600_000;
@@ -105,7 +104,6 @@ async fn upgrade_can_be_rolled_back_until_it_is_finalized() {
     until("the higher level", || async { levels(&nodes, &[0, 1, 2]) == [NEXT_LEVEL; 3] }).await;
     let repeated = admin.finalize_upgrade().await.unwrap();
     assert_eq!((repeated.from, repeated.to), (NEXT_LEVEL, NEXT_LEVEL));
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,7 +137,6 @@ async fn rollback_window_survives_a_restart_and_starts_again_after_a_downgrade()
     wait_for_window(&nodes, "about 24 hours").await;
     nodes.clock(0).skip_ms(24 * HOUR_MS);
     until("the higher level", || async { levels(&nodes, &[0]) == [NEXT_LEVEL] }).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,7 +171,6 @@ async fn node_below_the_cluster_feature_level_is_rejected() {
     nodes.set_level(fourth, NEXT_LEVEL);
     nodes.run(fourth).await;
     soon("joining", nodes.broker(fourth).wait_ready()).await;
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

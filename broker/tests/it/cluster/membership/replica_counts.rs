@@ -57,7 +57,6 @@ async fn internal_topic_follows_the_cluster_size_unless_an_operator_sets_its_fac
     nodes.join_extra_node().await;
     assert_eq!(settled_replicas(&nodes, INTERNAL).await, [3, 3]);
     assert_eq!(settled_replicas(&nodes, "orders").await, [1]);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,7 +91,6 @@ async fn recovered_partition_is_a_problem_until_it_has_its_replicas_or_a_lower_f
     until_problem(&admin, "--replication-factor 2", false).await;
     set_factor(&nodes, "orders", 2).await;
     assert_eq!(settled_replicas(&nodes, "orders").await, [2]);
-    nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,5 +118,4 @@ async fn health_leads_from_a_wiped_disk_to_the_recovery_of_its_only_replica() {
     // The new replicas can elect a leader only if they have received the membership.
     nodes.stop(2).await;
     nodes.leader(nodes.groups("orders")[0]).await;
-    nodes.stop_all().await;
 }

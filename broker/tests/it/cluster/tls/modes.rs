@@ -137,7 +137,6 @@ async fn three_rolling_restarts_under_load_allow_auth_on() {
             std::str::from_utf8(event.value.as_ref().unwrap()).unwrap().parse().unwrap();
         assert_eq!(acks[number], (event.partition, event.offset));
     }
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,7 +160,6 @@ async fn authorization_needs_require_on_every_node() {
         let error = rig.nodes.try_run(2).await.unwrap_err();
         assert!(error.to_string().contains("authorization is on"), "{error}");
     }
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,7 +170,6 @@ async fn cluster_bootstrapped_with_authorization_can_move_to_tls() {
     rig.nodes.config(2).auth.is_initially_on = false;
     rig.roll(2, Accept).await;
     rig.wait_for_health_line("which bypasses authorization").await;
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,7 +223,6 @@ async fn check_rejects_a_certificate_of_another_node_or_ca() {
         let error = Broker::check_cluster(&config).await.unwrap_err();
         assert!(error.to_string().contains("to change the CA"), "{error}");
     }
-    rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

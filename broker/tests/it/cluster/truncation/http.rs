@@ -109,5 +109,4 @@ async fn cursors_report_a_truncation_and_resume_at_the_truncation_point() {
     // Cursors issued by earlier releases contain no leader epoch.
     let (topic_id, _) = lost.split_once('.').unwrap();
     assert_eq!(values_of(&scenario.page(2, &format!("from={topic_id}.11")).await), ["new 11"]);
-    scenario.nodes.stop_all().await;
 }

@@ -28,7 +28,7 @@ async fn lose_abort_marker() -> (Scenario, KafkaClient, Producer) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn next_transaction_of_the_same_epoch_does_not_commit_aborted_records() {
-    let (mut scenario, client, mut producer) = lose_abort_marker().await;
+    let (_scenario, client, mut producer) = lose_abort_marker().await;
     assert_eq!(producer.try_add(0).await, OK);
     // The write succeeds only if the leader has already aborted the orphan.
     match producer.produce(0, "next").await {
@@ -36,16 +36,14 @@ async fn next_transaction_of_the_same_epoch_does_not_commit_aborted_records() {
         _ => producer.wait_for("CompleteAbort").await,
     }
     assert!(!client.committed(0).await.iter().any(|value| value == "aborted"));
-    scenario.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transaction_that_no_coordinator_will_end_is_aborted() {
-    let (mut scenario, client, _) = lose_abort_marker().await;
+    let (_scenario, client, _) = lose_abort_marker().await;
     let mut other = Producer::init(&client, "shipping", Protocol::Tv2).await;
     other.write(0, "later").await;
     other.end(COMMIT).await;
     until("the orphan being aborted", || async { !client.committed(0).await.is_empty() }).await;
     assert_eq!(client.committed(0).await, ["later"]);
-    scenario.nodes.stop_all().await;
 }

@@ -26,11 +26,17 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt;
 
-/// Returns a configuration with short Raft ticks, for fast elections.
+/// The partitions of each internal topic: one for each node of a cluster. More take long to create.
+const INTERNAL_PARTITIONS: u32 = 3;
+
+/// Returns a configuration with small internal topics, and short Raft ticks for fast elections.
 pub(crate) fn quick_config(dir: &TempDir) -> Config {
     let mut config = Config::in_process(dir.path());
     config.raft.tick_ms = 10;
     config.node.shutdown_ms_max = 2_000;
+    config.groups.offsets_partitions = INTERNAL_PARTITIONS;
+    config.transactions.partitions = INTERNAL_PARTITIONS;
+    config.schedules.partitions = INTERNAL_PARTITIONS;
     config
 }
 

@@ -64,6 +64,7 @@ async fn forward(
     }
 }
 
+/// Brokers with any advertised address. A `highwater_testing::Cluster` advertises its proxies.
 struct Nodes {
     brokers: Vec<Broker>,
     dir: TempDir,
@@ -75,10 +76,9 @@ impl Nodes {
         let seeds: Vec<String> = (0..count).map(|_| free_address()).collect();
         let mut brokers = Vec::new();
         for (index, seed) in seeds.iter().enumerate() {
-            let mut config = Config::in_process(dir.path().join(index.to_string()));
+            let mut config = crate::cluster::config(dir.path().join(index.to_string()));
             config.node.seeds.clone_from(&seeds);
             config.listen.internal.clone_from(seed);
-            config.groups.offsets_partitions = 3;
             change(&mut config);
             brokers.push(Broker::start(config).await.unwrap());
         }

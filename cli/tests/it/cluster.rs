@@ -1,17 +1,26 @@
 //! A test fixture that runs CLI commands against an in-process broker.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use highwater_broker::Broker;
 use highwater_broker::config::Config;
+use highwater_broker::{Broker, BrokerOptions};
 
 use crate::{cli, stderr, stdout};
 
+/// Returns a configuration whose internal topics are small, and therefore quick to create.
+pub(crate) fn config(data_dir: PathBuf) -> Config {
+    let mut config = Config::in_process(data_dir);
+    config.groups.offsets_partitions = 3;
+    config.transactions.partitions = 3;
+    config.schedules.partitions = 3;
+    config
+}
+
 /// A single broker, with a temporary directory for its data and the CLI's configuration.
 pub(crate) struct Cluster {
-    pub(crate) broker: Option<Broker>,
+    pub(crate) broker: Broker,
     pub(crate) runtime: tokio::runtime::Runtime,
     pub(crate) dir: tempfile::TempDir,
     pub(crate) server: String,
@@ -23,18 +32,25 @@ impl Cluster {
     }
 
     pub(crate) fn start_with(change: impl FnOnce(&mut Config)) -> Self {
+        Self::start_with_options(BrokerOptions::default(), change)
+    }
+
+    pub(crate) fn start_with_options(
+        options: BrokerOptions,
+        change: impl FnOnce(&mut Config),
+    ) -> Self {
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let dir = tempfile::tempdir().expect("a directory");
         let broker = runtime.block_on(async {
-            let mut config = Config::in_process(dir.path().join("data"));
+            let mut config = config(dir.path().join("data"));
             change(&mut config);
-            let broker = Broker::start(config).await;
+            let broker = Broker::start_with(config, options).await;
             let broker = broker.expect("the broker starts");
             broker.wait_ready().await;
             broker
         });
         let server = broker.client_addr().to_string();
-        Self { broker: Some(broker), runtime, dir, server }
+        Self { broker, runtime, dir, server }
     }
 
     pub(crate) fn with_server<'a>(&'a self, arguments: &[&'a str]) -> Vec<&'a str> {
@@ -64,9 +80,8 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if let Some(broker) = self.broker.take() {
-            self.runtime.block_on(broker.stop());
-        }
+        // A graceful stop would wait for the clients that the test left connected.
+        self.broker.abandon();
     }
 }
 

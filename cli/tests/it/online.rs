@@ -131,7 +131,7 @@ fn health_exits_with_10_and_lists_problems_as_nodes_fail() {
 fn single_node_cluster_is_healthy_ready_and_has_one_member() {
     let cluster = Cluster::start();
     assert_eq!(cluster.run_ok(&["cluster", "health", "--wait"]), "healthy\n");
-    let http = cluster.broker.as_ref().unwrap().http_addr().to_string();
+    let http = cluster.broker.http_addr().to_string();
     assert_eq!(cluster.run_ok(&["cluster", "health", "--readyz", &http]), "ready\n");
     let info = cluster.json(&["cluster", "info", "-o", "json"]);
     assert_eq!((&info["nodes"], &info["nodes_alive"]), (&1.into(), &1.into()));

@@ -71,7 +71,12 @@ async fn group_keeps_its_state_when_its_coordinator_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_lists_the_groups_it_coordinates() {
-    let nodes = Nodes::start(super::nodes::stable_leaders).await;
+    let nodes = Nodes::start(|config| {
+        super::nodes::stable_leaders(config);
+        // Enough that one unexpected election leaves no node without a group.
+        config.groups.offsets_partitions = 16;
+    })
+    .await;
     nodes.clients(0).create_topic("orders", 1).await;
     let mut commits = Vec::new();
     for number in 0..12 {

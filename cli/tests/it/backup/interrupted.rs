@@ -5,9 +5,8 @@ use std::process::{Child, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 
-use highwater_broker::config::Config;
 use highwater_broker::error::BrokerError;
-use highwater_broker::{Broker, BrokerOptions, FaultHook, FaultPoint};
+use highwater_broker::{BrokerOptions, FaultHook, FaultPoint};
 use highwater_client::{Start, StoredBatch};
 use highwater_testing::until;
 
@@ -30,15 +29,10 @@ impl GatedBroker {
             _ if point != gated || left.fetch_sub(1, SeqCst) > 0 => Ok(()),
             _ => Err(BrokerError::NotReady { why: "paused by the test".to_owned() }),
         });
-        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        let dir = tempfile::tempdir().expect("a directory");
-        let mut config = Config::in_process(dir.path().join("data"));
-        config.topics.retention_check_ms = 10;
         let options = BrokerOptions { screen: Some(hook), ..BrokerOptions::default() };
-        let broker = runtime.block_on(Broker::start_with(config, options)).expect("a broker");
-        runtime.block_on(broker.wait_ready());
-        let server = broker.client_addr().to_string();
-        Self { cluster: Cluster { broker: Some(broker), runtime, dir, server }, budget }
+        let cluster =
+            Cluster::start_with_options(options, |config| config.topics.retention_check_ms = 10);
+        Self { cluster, budget }
     }
 
     /// Starts a command, and returns once it is stuck after `requests` gated requests.

@@ -176,7 +176,10 @@ async fn forward(
     };
     let write = async {
         while let Some((at, chunk)) = due.recv().await {
-            tokio::time::sleep_until(at).await;
+            // Even a deadline in the past would wait for the timer's next tick.
+            if at > env::now() {
+                tokio::time::sleep_until(at).await;
+            }
             to.write_all(&chunk).await?;
         }
         to.shutdown().await

@@ -101,8 +101,10 @@ impl Process {
     }
 
     fn signal(&self, signal: &str) {
-        let pid = self.child.as_ref().expect("the node is running").id().to_string();
-        assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
+        let pid = self.child.as_ref().expect("the node is running").id();
+        // The shell's own command, because minimal installations have no `kill` program.
+        let kill = format!("kill {signal} {pid}");
+        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
     }
 
     /// Returns the value of a metric.

@@ -128,9 +128,9 @@ async fn an_order_that_is_taken_by_one_process_is_paid_by_another() {
         let paid: PaymentSucceeded = broker.expect_published().await;
         assert_eq!(paid.order_id, "o-1");
         // Send SIGTERM, as Docker would, and repeat until the service has registered its handler.
-        let pid = std::process::id().to_string();
+        let kill = format!("kill -TERM {}", std::process::id());
         loop {
-            let status = std::process::Command::new("kill").args(["-TERM", &pid]).status();
+            let status = std::process::Command::new("sh").args(["-c", &kill]).status();
             assert!(status.unwrap().success());
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

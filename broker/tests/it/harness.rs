@@ -31,6 +31,8 @@ const INTERNAL_PARTITIONS: u32 = 3;
 
 /// Returns a configuration with small internal topics, and short Raft ticks for fast elections.
 pub(crate) fn quick_config(dir: &TempDir) -> Config {
+    // The tests share one process, so its limit on open files must suffice for many brokers.
+    highwater_broker::open_files::raise_limit();
     let mut config = Config::in_process(dir.path());
     config.raft.tick_ms = 10;
     config.node.shutdown_ms_max = 2_000;

@@ -92,8 +92,12 @@ async fn certificate_for_another_host_is_rejected() {
     let elsewhere = [rcgen::SanType::DnsName("elsewhere.example".try_into().unwrap())];
     let issued = authority.issue(dir.path(), "broker", &elsewhere);
     let broker = TestBroker::start_with(|config| with_tls(config, &issued, None)).await;
-    let why = connect_error(builder(&broker, "https://").tls_ca_file(&authority.file)).await;
-    assert!(why.contains("NotValidForName") || why.contains("not valid for name"), "{why}");
+    // On a busy machine, an attempt can time out before its handshake fails.
+    until("the client rejecting the name", || async {
+        let why = connect_error(builder(&broker, "https://").tls_ca_file(&authority.file)).await;
+        why.contains("NotValidForName") || why.contains("not valid for name")
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,6 +11,8 @@ use crate::{cli, stderr, stdout};
 
 /// Returns a configuration whose internal topics are small, and therefore quick to create.
 pub(crate) fn config(data_dir: PathBuf) -> Config {
+    // The tests share one process, so its limit on open files must suffice for many brokers.
+    highwater_broker::open_files::raise_limit();
     let mut config = Config::in_process(data_dir);
     config.groups.offsets_partitions = 3;
     config.transactions.partitions = 3;

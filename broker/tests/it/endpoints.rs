@@ -278,7 +278,7 @@ async fn idle_connection_times_out_and_frees_its_slot() {
     let dir = tempfile::tempdir().unwrap();
     let authority = crate::certs::TestCa::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &crate::certs::local());
-    for is_encrypted in [false, true] {
+    let check = async |is_encrypted: bool| {
         let broker = TestBroker::start_with(|config| {
             config.limits.connections = 2;
             if is_encrypted {
@@ -304,7 +304,8 @@ async fn idle_connection_times_out_and_frees_its_slot() {
             .await;
         until("the slots being freed", || async { connected().await == Some(0) }).await;
         drop((silent, half));
-    }
+    };
+    tokio::join!(check(false), check(true));
 }
 
 #[tokio::test(flavor = "multi_thread")]

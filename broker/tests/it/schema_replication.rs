@@ -94,7 +94,6 @@ async fn ids_resolve_on_every_node_through_leader_changes_and_restarts() {
         }
     }
     assert!(registered.into_keys().eq(1..=16));
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,7 +117,6 @@ async fn of_concurrent_incompatible_schemas_exactly_one_is_registered() {
 
     let results = register_all("equal", |_| optional(99)).await;
     assert!(results.iter().all(|it| it.is_ok() && *it == results[0]), "{results:?}");
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,5 +136,4 @@ async fn without_a_leader_known_schemas_are_served_and_nothing_is_reported_missi
         (by_id.unwrap_err(), by_subject.unwrap_err()),
         ("NOT_READY".into(), "NOT_READY".into())
     );
-    cluster.stop().await;
 }

@@ -138,7 +138,7 @@ fn runs_under_load_hold_exactly_the_outputs_of_the_consumed_inputs() {
     let runs: Vec<usize> = (1..=4 * RUNS).filter(create).take(RUNS).collect();
     assert_eq!(runs.len(), RUNS);
     workers.iter().for_each(|(worker, _)| worker.abort());
-    runtime.block_on(source.stop());
+    drop(source);
 
     for run in runs.iter().map(usize::to_string) {
         target.run_ok(&[

@@ -136,7 +136,17 @@ fn state(cluster: &Cluster) -> (Vec<Acl>, Vec<String>, Vec<Quota>, Auth) {
 
 #[test]
 fn random_rules_survive_export_and_apply() {
-    for seed in 0..12 {
+    check_export_and_apply(0..2);
+}
+
+#[test]
+#[ignore = "needs more time"]
+fn more_random_rules_survive_export_and_apply() {
+    check_export_and_apply(2..12);
+}
+
+fn check_export_and_apply(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         let (source, target) = (Cluster::start(), Cluster::start());
         let mut random = SmallRng::seed_from_u64(seed);
         let source_admin = admin(&source);

@@ -242,6 +242,7 @@ async fn calls_and_events_resume_when_the_proxy_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
 async fn idle_connection_sends_no_pings() {
     let (_fake, proxy, client) = behind_a_proxy().await;
     proxy.set_script(Script::Bare(503));

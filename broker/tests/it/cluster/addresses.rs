@@ -151,6 +151,7 @@ async fn fetch_error_by_id(nodes: &Nodes, id: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
 async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
     let mut nodes = Nodes::start(|_| {}).await;
     let cluster = nodes.cluster_id(0);

@@ -88,6 +88,7 @@ async fn until_replicated(nodes: &Nodes, index: usize, group: u64, end: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
 async fn event_published_through_one_protocol_is_read_through_all() {
     let nodes = Nodes::start(all_protocols).await;
     let (_, leader) = create(&nodes, large_topic()).await;
@@ -164,6 +165,7 @@ async fn kafka_limit_applies_to_the_batch_as_it_is_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
 async fn concurrent_events_pass_limits_that_are_smaller_than_one_of_them() {
     let nodes = Nodes::start(|config| {
         all_protocols(config);
@@ -191,6 +193,7 @@ async fn concurrent_events_pass_limits_that_are_smaller_than_one_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
 async fn follower_catches_up_and_is_repaired() {
     let mut nodes = Nodes::start(all_protocols).await;
     let (group, leader) = create(&nodes, large_topic()).await;

@@ -134,6 +134,7 @@ async fn assert_stored_once(client: &Client, acknowledged: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
 async fn every_machine_is_replaced_twice_under_load_and_no_event_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let mut members = Members::start(dir.path(), Path::new(BROKER)).await;

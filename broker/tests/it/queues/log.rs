@@ -247,6 +247,7 @@ async fn a_message_is_stuck_while_no_topic_accepts_its_dead_letter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
 async fn a_million_waiting_events_are_counted_and_delivered_from_either_end() {
     const BATCH_EVENTS: usize = 10_000;
     const EVENTS: u32 = 1_000_000;

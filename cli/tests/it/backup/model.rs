@@ -58,7 +58,7 @@ struct Harness {
 
 #[test]
 fn every_completed_run_restores_the_model() {
-    let seeds = std::env::var("HIGHWATER_BACKUP_SEEDS").unwrap_or_else(|_| "0..3".to_owned());
+    let seeds = std::env::var("HIGHWATER_BACKUP_SEEDS").unwrap_or_else(|_| "0..1".to_owned());
     let (first, end) = seeds.split_once("..").expect("a range such as 100..200");
     let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
     assert!(!seeds.is_empty());

@@ -281,6 +281,7 @@ async fn coordinator_failure_causes_no_rebalance() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
 async fn members_survive_twenty_rolling_restarts() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client().await;

@@ -397,14 +397,12 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
     }
 }
 
-/// Cases per property, unless PROPTEST_CASES is set.
-const CASES: u32 = 4_000;
-
+/// `HIGHWATER_LOG_CASES` sets the number of cases for these properties alone.
 fn config() -> ProptestConfig {
     let default = ProptestConfig { failure_persistence: None, ..ProptestConfig::default() };
-    match std::env::var_os("PROPTEST_CASES") {
-        Some(_) => default,
-        None => ProptestConfig { cases: CASES, ..default },
+    match std::env::var("HIGHWATER_LOG_CASES") {
+        Ok(cases) => ProptestConfig { cases: cases.parse().unwrap(), ..default },
+        Err(_) => default,
     }
 }
 

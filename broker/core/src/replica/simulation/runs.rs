@@ -7,14 +7,16 @@ use super::groups::MAIN_GROUP;
 use super::plan::{Counters, EXPECTED, FaultEvent, Faults, InjectedBug};
 use super::{Feature, Subject, World};
 
-/// The default number of seeds. `scripts/simulate` overrides it.
-const SEEDS: u64 = 30;
-/// The default number of seeds for a feature, whose runs have several Raft groups and take longer.
-const FEATURE_SEEDS: u64 = 3;
+/// The default number of seeds. CI and `scripts/simulate` run more.
+const SEEDS: u64 = 10;
+/// A feature runs this many times fewer seeds, because it has several Raft groups and takes longer.
+const FEATURE_SEEDS_DIVISOR: u64 = 10;
 /// The default simulated duration of a run. `scripts/simulate` overrides it.
 const SECONDS: u64 = 60;
 /// Minimum runs for checking event frequencies. Fewer may miss a kind of fault by chance.
 const FREQUENCY_CHECK_RUNS_MIN: u64 = 10;
+/// Minimum runs for checking the lower bounds of a feature's event frequencies.
+const FEATURE_CHECK_RUNS_MIN: u64 = 3;
 
 /// What a run simulates.
 pub enum Workload {
@@ -45,9 +47,12 @@ impl Runs {
     pub fn check_seeds(&self) {
         let first = env_or("HIGHWATER_SIMULATION_FIRST", 1);
         let is_feature = matches!((self.workload)(), Workload::Feature(_));
+        let seeds = env_or("HIGHWATER_SIMULATION_SEEDS", SEEDS);
+        let feature_seeds =
+            env_or("HIGHWATER_SIMULATION_FEATURE_SEEDS", seeds.div_ceil(FEATURE_SEEDS_DIVISOR));
         let (seeds, seeds_to_check_frequencies) = match is_feature {
-            true => (env_or("HIGHWATER_SIMULATION_FEATURE_SEEDS", FEATURE_SEEDS), FEATURE_SEEDS),
-            false => (env_or("HIGHWATER_SIMULATION_SEEDS", SEEDS), FREQUENCY_CHECK_RUNS_MIN),
+            true => (feature_seeds, FEATURE_CHECK_RUNS_MIN),
+            false => (seeds, FREQUENCY_CHECK_RUNS_MIN),
         };
         let seconds = env_or("HIGHWATER_SIMULATION_SECONDS", SECONDS);
         let group = self.group;

@@ -37,7 +37,7 @@ fn differences(path: &str, web: &Value, cli: &Value) -> Vec<String> {
 }
 
 async fn get(cluster: &Cluster, path: &str) -> Value {
-    let address = cluster.broker.as_ref().unwrap().web_addr().unwrap();
+    let address = cluster.broker.web_addr().unwrap();
     let socket = TcpStream::connect(address).await.unwrap();
     let mut connection = Connection::open(socket, None).await.unwrap();
     let request = http::Request::get(format!("/v1/{path}"))

@@ -30,7 +30,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["broker-features", "broker-core", "platform", "proto", "schemas", "storage", "transport"],
     ),
     ("broker/features", &["broker-core", "proto", "schemas", "storage"]),
-    ("broker/core", &["platform", "proto", "storage", "transport"]),
+    ("broker/core", &["platform", "proto", "schemas", "storage", "transport"]),
     ("broker/schemas", &[]),
     // Stand-ins for third-party crates.
     ("broker/raft/messages", &[]),

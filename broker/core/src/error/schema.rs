@@ -1,5 +1,7 @@
 //! The ways in which a request to the schema registry fails.
 
+use highwater_schemas::SchemaError;
+
 use super::BrokerError;
 
 /// Why a request to the schema registry failed. Retrying does not help with any of them.
@@ -83,6 +85,16 @@ impl SchemaErrorKind {
             Self::NotPermitted => "SCHEMA_OPERATION_NOT_PERMITTED",
             Self::Referenced => "SCHEMA_REFERENCED",
             Self::TooLarge => "SCHEMA_TOO_LARGE",
+        }
+    }
+}
+
+impl From<SchemaError> for BrokerError {
+    fn from(error: SchemaError) -> Self {
+        match error {
+            SchemaError::TooLarge(why) => SchemaErrorKind::TooLarge.error(why),
+            SchemaError::Unsupported => SchemaErrorKind::NotPermitted.error(error.to_string()),
+            _ => SchemaErrorKind::InvalidSchema.error(format!("invalid schema: {error}")),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
 use highwater_proto::typed::excerpt;
-use highwater_schemas::{SchemaError, subject_problem};
+use highwater_schemas::subject_problem;
 
 use crate::error::{BrokerError, SchemaErrorKind};
 
@@ -40,12 +40,4 @@ pub(super) fn invalid_schema(why: impl std::fmt::Display) -> BrokerError {
 
 pub(super) fn not_permitted(why: impl Into<String>) -> BrokerError {
     SchemaErrorKind::NotPermitted.error(why)
-}
-
-pub(super) fn unparsable(error: SchemaError) -> BrokerError {
-    match error {
-        SchemaError::TooLarge(why) => SchemaErrorKind::TooLarge.error(why),
-        SchemaError::Unsupported => not_permitted(error.to_string()),
-        _ => invalid_schema(error),
-    }
 }

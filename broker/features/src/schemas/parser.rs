@@ -12,7 +12,7 @@ use highwater_schemas::{Import, Schema, SchemaType};
 use parking_lot::{Mutex, RwLock};
 
 use super::digest::Digest;
-use super::errors::{invalid_schema, unparsable};
+use super::errors::invalid_schema;
 use super::registry::Registry;
 use crate::error::{BrokerError, SchemaErrorKind};
 
@@ -64,7 +64,7 @@ impl Imports {
         let imports: Vec<_> =
             self.schemas.iter().map(|(name, text)| Import { name, text }).collect();
         Schema::parse(schema_type(definition.r#type()), &definition.text, &imports)
-            .map_err(unparsable)
+            .map_err(BrokerError::from)
     }
 
     fn bytes(&self) -> usize {

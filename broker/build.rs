@@ -9,7 +9,7 @@ fn main() {
     let commit = match env::var("HIGHWATER_COMMIT") {
         Ok(commit) if !commit.is_empty() => commit,
         // Otherwise every commit would rebuild the broker and its tests.
-        _ if env::var("PROFILE").is_ok_and(|profile| profile == "debug") => "dev".to_owned(),
+        _ if env::var_os("CARGO_CFG_DEBUG_ASSERTIONS").is_some() => "dev".to_owned(),
         _ => checked_out_commit().unwrap_or_else(|| "unknown".to_owned()),
     };
     println!("cargo::rustc-env=HIGHWATER_COMMIT={commit}");

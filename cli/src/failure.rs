@@ -181,12 +181,9 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
         reason::INVALID_ARGUMENT | reason::INVALID_TRANSACTION_TIMEOUT | reason::BEYOND_HORIZON => {
             (Exit::Usage, None)
         }
-        reason::CONNECTION => (
-            Exit::TimedOut,
-            Some(
-                "check --server (or HIGHWATER_SERVERS, or the profile) and that a broker is running there; a broker with TLS requires https://",
-            ),
-        ),
+        reason::CONNECTION | reason::CIRCUIT_OPEN => {
+            (Exit::TimedOut, Some("a node is unreachable: check 'broker-cli cluster health'"))
+        }
         reason::TIMEOUT
         | "DEADLINE_EXCEEDED"
         | reason::NOT_LEADER
@@ -268,7 +265,8 @@ impl From<TransactionError> for Failure {
 
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
-        Self::from_reason(error.reason(), error.to_string())
+        let hint = "check --server (or HIGHWATER_SERVERS, or the profile) and that a broker is running there; a broker with TLS requires https://";
+        Self::from_reason(error.reason(), error.to_string()).hint_if(reason::CONNECTION, hint)
     }
 }
 
@@ -296,6 +294,7 @@ mod tests {
             (reason::RESPONDER_LOST, 5),
             (reason::DEADLINE_EXCEEDED, 5),
             (reason::CONNECTION, 5),
+            (reason::CIRCUIT_OPEN, 5),
             (reason::INVALID_ARGUMENT, 2),
             (reason::TOPIC_EXISTS, 1),
             ("SOMETHING_NEW", 1),
@@ -317,6 +316,14 @@ mod tests {
         refusal.metadata.insert("topic".to_owned(), "x".to_owned());
         let failure = Failure::from(AdminError::Refused(refusal));
         assert_eq!(failure.message, "topic 'x' does not exist");
+    }
+
+    #[test]
+    fn node_lost_after_connecting_points_to_cluster_health() {
+        for reason_code in [reason::CONNECTION, reason::CIRCUIT_OPEN] {
+            let hint = Failure::from_reason(reason_code, String::new()).hint.unwrap();
+            assert!(hint.contains("cluster health"), "{hint}");
+        }
     }
 
     #[test]

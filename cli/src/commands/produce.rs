@@ -89,7 +89,7 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
     // The first record has a short delivery timeout, so that the client reports its own, more
     // specific error within `--timeout`. Later records may take longer while acknowledgements keep
     // arriving.
-    let first = builder.clone().delivery_timeout(stall_timeout(session).mul_f32(0.9)).build();
+    let first = builder.clone().delivery_timeout(stall_timeout(session) / 10 * 9).build();
     let producer = builder.delivery_timeout(session.timeout.max(DELIVERY_TIMEOUT_MIN)).build();
     let sink = Sink::Producers { first: &first, others: &producer };
     let mut publisher = Publisher::new(session, &produce, sink, &records);

@@ -102,7 +102,11 @@ pub(super) async fn redrive(
         summary += &format!(", and closed {dismissed} whose jobs had been returned before");
     }
     let view = RedriveView { reopened, republished, missing, lost, dismissed, expired, rejected };
-    report(session, args.out, &view, &summary)
+    report(session, args.out, &view, &summary)?;
+    if rejected > 0 && reopened + republished == 0 {
+        return Err(Failure::error(format!("{rejected} dead letter(s) could not be returned")));
+    }
+    Ok(())
 }
 
 pub(super) async fn dismiss(
@@ -142,6 +146,8 @@ pub(super) async fn warn_if_waiting(admin: &Admin, queue: &str) {
 
 fn warn(total: &LetterStep) {
     let why = total.rejection.as_deref().unwrap_or_default().replace(char::is_control, " ");
+    // The broker names the request's field, which is a flag here.
+    let why = why.replacen("republish: is required", "--republish is required", 1);
     let warnings = [
         (
             total.missing,

@@ -34,10 +34,10 @@ impl Node {
         }
         // Reject every peer until there is metadata: stale copies of a data directory cannot be
         // detected without it.
-        let known = match metadata.nodes.is_empty() {
-            true => None,
-            false => inner.addresses.nodes(&metadata).remove(&hello.node_id),
-        };
+        if metadata.nodes.is_empty() {
+            return reject(format!("node {} is still loading the cluster's metadata", self.id()));
+        }
+        let known = inner.addresses.nodes(&metadata).remove(&hello.node_id);
         let Some(known) = known else {
             return reject(format!("node {} is not in this cluster", hello.node_id));
         };

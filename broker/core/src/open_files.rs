@@ -5,6 +5,8 @@
 use highwater_platform::platform;
 use highwater_platform::process::{open_files_max, raise_open_files_max};
 
+use crate::error::{Argument, BrokerError};
+
 /// The descriptors that a broker needs in addition to one per partition: for connections, sealed
 /// segments that are being read, and so on.
 const EXTRA_DESCRIPTORS: u64 = 3_000;
@@ -16,6 +18,23 @@ pub fn raise_limit() {
     if let Err(error) = raise_open_files_max() {
         tracing::warn!(%error, "the limit of open files could not be raised");
     }
+}
+
+/// Fails if this many partitions alone would use every file that the process may open.
+pub(crate) fn check_fit(partitions: usize) -> Result<(), BrokerError> {
+    open_files_max().map_or(Ok(()), |files_max| check_fit_within(partitions as u64, files_max))
+}
+
+fn check_fit_within(partitions: u64, files_max: u64) -> Result<(), BrokerError> {
+    if partitions < files_max {
+        return Ok(());
+    }
+    Err(BrokerError::InvalidArgument {
+        field: Argument::Partitions.name().into(),
+        why: format!(
+            "this node would have {partitions} partitions, each with an open file, but may open only {files_max} files: raise the limit (ulimit -Hn, LimitNOFILE=) or use fewer partitions"
+        ),
+    })
 }
 
 /// Logs a warning for each limit that is too low for this many partitions.
@@ -36,5 +55,17 @@ pub(crate) fn check(partitions: usize) {
             needed,
             "the memory mapping limit is too low for this node's partitions: raise vm.max_map_count (sysctl)"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_partitions_that_cannot_fit_are_rejected() {
+        check_fit_within(255, 256).unwrap();
+        let error = check_fit_within(256, 256).unwrap_err().to_string();
+        assert!(error.contains("may open only 256 files"), "{error}");
     }
 }

@@ -26,6 +26,7 @@ use crate::cluster::view::TopicView;
 use crate::cluster::view::queues::QUEUES_LEVEL;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, QueueOrder};
 use crate::error::{Argument, BrokerError, CapacityLimit, QueueErrorKind, check_feature_level};
+use crate::open_files;
 
 /// Timeout for a new topic's leader elections. The topic is created even if they time out.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -243,6 +244,7 @@ impl Node {
         let nodes = self.eligible_nodes(&metadata);
         let loads = Loads::new(&nodes, &metadata.topics);
         let placed = placement::complete(&nodes, loads, assignment, partitions, replication_factor);
+        self.check_open_files(&placed)?;
         Ok(internal::CreateTopic {
             name: name.to_owned(),
             id: uuid::Uuid::new_v4().to_string(),
@@ -327,6 +329,7 @@ impl Node {
         let replicas = replica_counts.max().unwrap_or(1).clamp(1, nodes.racks.len());
         let loads = Loads::new(&nodes, &metadata.topics);
         let placed = placement::complete(&nodes, loads, assignment, added, replicas);
+        self.check_open_files(&placed)?;
         let add = internal::AddPartitions {
             name: name.to_owned(),
             id: topic.id.clone(),
@@ -339,6 +342,20 @@ impl Node {
             tracing::warn!(topic = name, "{}", Impact::OrderBreaks(&queue.name));
         }
         self.wait_for_leaders(name).await
+    }
+
+    /// Rejects new partitions whose replicas this node could not open. The limits of other nodes
+    /// are unknown.
+    fn check_open_files(&self, placed: &[Vec<NodeId>]) -> Result<(), BrokerError> {
+        let id = self.id();
+        let added = placed.iter().filter(|nodes| nodes.contains(&id)).count();
+        if added == 0 {
+            return Ok(());
+        }
+        let metadata = self.metadata();
+        let partitions = metadata.topics.values().flat_map(|topic| topic.partitions.iter());
+        let existing = partitions.filter(|partition| partition.assigned_to(id).is_some()).count();
+        open_files::check_fit(existing + added)
     }
 
     fn check_limits(&self, partitions: u32) -> Result<(), BrokerError> {

@@ -59,8 +59,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
                 .map_err(|error| Failure::error(format!("cannot start a runtime: {error}")))?;
             let session = Session::new(global, output)?;
             let done = runtime.block_on(commands::run(session, command));
-            // A read of standard input that is still waiting must not keep the process alive.
-            runtime.shutdown_background();
+            // Lets tasks remove their temporary files, but does not wait for standard input.
+            runtime.shutdown_timeout(std::time::Duration::from_millis(50));
             done
         }
     }

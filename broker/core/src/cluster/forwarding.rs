@@ -23,11 +23,12 @@ use super::{Node, NodeId, SharedView};
 use crate::env::Clock;
 use crate::error::BrokerError;
 
-/// The time limit of a request. It waits for a leader during the first half. The second half is for
-/// the attempt in flight, and for learning an unknown outcome.
+/// The time limit of a request.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for one leader, which may have stalled and been replaced.
 pub const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time kept for the last attempt, so that the deadline does not make its outcome unknown.
+const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(250);
 /// The first and the longest backoff between attempts. A change of the view ends it early.
 const BACKOFF_MIN: Duration = Duration::from_millis(2);
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
@@ -60,12 +61,13 @@ impl AttemptError for BrokerError {
 pub struct Deadline {
     started_at: Duration,
     limit: Duration,
+    has_caller_timeout: bool,
 }
 
 impl Deadline {
     fn new(clock: &dyn Clock, caller_timeout: Option<Duration>) -> Self {
         let limit = caller_timeout.map_or(REQUEST_TIMEOUT, |it| REQUEST_TIMEOUT.min(it - it / 4));
-        Self { started_at: clock.monotonic(), limit }
+        Self { started_at: clock.monotonic(), limit, has_caller_timeout: caller_timeout.is_some() }
     }
 
     fn remaining(self, clock: &dyn Clock) -> Duration {
@@ -136,8 +138,7 @@ impl Retries<'_> {
         };
         tracing::debug!(%error, "cannot reach {recipient}");
         self.may_have_written |= is_lost && matches!(self.mode, RetryMode::IdempotentWrite(_));
-        let reserve = if self.may_have_written { Duration::ZERO } else { self.deadline.limit / 2 };
-        let is_late = self.deadline.remaining(self.clock) <= reserve + self.backoff;
+        let is_late = self.deadline.remaining(self.clock) <= self.reserve() + self.backoff;
         if is_late || self.stopped.is_cancelled() {
             return Err(if self.may_have_written {
                 response_lost().into()
@@ -151,6 +152,18 @@ impl Retries<'_> {
         _ = tokio::time::timeout(self.backoff, views.changed()).await;
         self.backoff = BACKOFF_MAX.min(self.backoff * 2);
         Ok(())
+    }
+
+    /// Returns how long before the deadline the retries end.
+    fn reserve(&self) -> Duration {
+        if self.may_have_written {
+            Duration::ZERO
+        } else if self.deadline.has_caller_timeout || matches!(self.mode, RetryMode::AtMostOnce) {
+            // This node may be cut off, so leave the client time to try another.
+            self.deadline.limit / 2
+        } else {
+            LAST_ATTEMPT_MIN
+        }
     }
 }
 
@@ -359,20 +372,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn all_modes_share_one_deadline_that_precedes_the_callers() {
-        for (mode, step, caller_timeout_s, expected_s) in [
-            (RetryMode::AtMostOnce, NoLeader, None, 5),
-            (READ, ConnectionBreaks, None, 5),
-            (WRITE, NoLeader, None, 5),
-            (WRITE, ConnectionBreaks, None, 10),
-            (WRITE, Stalls, Some(u64::MAX), 10),
-            (WRITE, Stalls, Some(8), 6),
-            (READ, Loading, Some(8), 3),
+        for (mode, step, caller_timeout_s, expected_ms) in [
+            (RetryMode::AtMostOnce, NoLeader, None, 5_000),
+            (READ, ConnectionBreaks, None, 9_750),
+            (WRITE, NoLeader, None, 9_750),
+            (WRITE, ConnectionBreaks, None, 10_000),
+            (WRITE, Stalls, Some(u64::MAX), 10_000),
+            (WRITE, Stalls, Some(8), 6_000),
+            (READ, Loading, Some(8), 3_000),
             (READ, Stalls, Some(0), 0),
         ] {
             let caller_timeout = caller_timeout_s.map(Duration::from_secs);
             let fixture = Fixture { caller_timeout, ..Fixture::new() };
             fixture.run(mode, &[step]).await;
-            let error = fixture.clock.monotonic().abs_diff(Duration::from_secs(expected_s));
+            let error = fixture.clock.monotonic().abs_diff(Duration::from_millis(expected_ms));
             assert!(error <= BACKOFF_MAX, "{mode:?}, {step:?}: off by {error:?}");
         }
     }

@@ -8,8 +8,10 @@ use highwater_proto::v1;
 
 use super::deletion::versions_to_delete;
 use super::errors::check_subject;
+use super::leader::LEADER;
 use super::local::Prepared;
 use super::{CONTENDED_STRIPES, Schemas, ids, settings};
+use crate::cluster::forwarding::{Deadline, RetryMode};
 use crate::error::{BrokerError, SchemaErrorKind};
 
 impl Schemas {
@@ -19,14 +21,15 @@ impl Schemas {
     ) -> Result<v1::SchemaServiceRegisterResponse, BrokerError> {
         check_subject(&request.subject)?;
         let request = Arc::new(request);
-        if let Some(registered) = self.try_register(&request).await? {
+        let deadline = self.node.deadline(None);
+        if let Some(registered) = self.try_register(&request, deadline).await? {
             return Ok(registered);
         }
         let stripe = partition_for_key(request.subject.as_bytes(), CONTENDED_STRIPES);
         let _turn = self.contended[stripe as usize].lock().await;
-        let mut retries = self.retries();
+        let mut retries = self.node.retries(RetryMode::IdempotentWrite(LEADER), Some(deadline));
         loop {
-            if let Some(registered) = self.try_register(&request).await? {
+            if let Some(registered) = self.try_register(&request, deadline).await? {
                 return Ok(registered);
             }
             let why = "the subject keeps changing while the schema is checked; try again";
@@ -38,6 +41,7 @@ impl Schemas {
     async fn try_register(
         &self,
         request: &Arc<v1::SchemaServiceRegisterRequest>,
+        deadline: Deadline,
     ) -> Result<Option<v1::SchemaServiceRegisterResponse>, BrokerError> {
         let prepared = self.read(|| {
             let request = Arc::clone(request);
@@ -50,7 +54,7 @@ impl Schemas {
                 return Ok(Some(v1::SchemaServiceRegisterResponse { version, is_new: false }));
             }
         };
-        let mut retries = self.retries();
+        let mut retries = self.node.retries(RetryMode::IdempotentWrite(LEADER), Some(deadline));
         let response = self.write(Request::Register(registration), &mut retries).await?;
         if response.is_stale {
             return Ok(None);

@@ -106,7 +106,11 @@ impl Node {
             self.wait_applied(outcome.applied_index).await?;
         }
         let outcome = outcome_to_result(outcome, &command)?;
-        self.wait_applied(outcome.applied_index).await?;
+        // Not `NotReady`, after which a client would repeat the command.
+        let why = "the change was committed, but this node has not applied it yet";
+        self.wait_applied(outcome.applied_index)
+            .await
+            .map_err(|_| BrokerError::OutcomeUnknown { why })?;
         self.record_confirmation(requested_at);
         Ok(outcome)
     }

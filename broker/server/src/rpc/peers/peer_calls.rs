@@ -104,6 +104,25 @@ impl GrpcPeerCalls {
         decode(address, response)
     }
 
+    /// Makes a call that fails with `unsent` if no connection could be opened, so that the caller
+    /// can tell this from a lost response.
+    async fn call_or_unsent<Resp: Message + Default>(
+        &self,
+        address: &str,
+        method: &'static str,
+        request: impl Message + 'static,
+        wait: Duration,
+        unsent: BrokerError,
+    ) -> Result<Resp, PeerError> {
+        let channel = self.channel(address, ExpectedPeer::Known)?;
+        let response = self.exchange(channel, method, AnyMessage::new(request), wait).await;
+        let response = response.map_err(|status| match was_not_sent(&status) {
+            true => status_of(&unsent, &|_| None),
+            false => status,
+        });
+        decode(address, response)
+    }
+
     /// Makes one call with a deadline, which is also sent to the peer.
     async fn exchange(
         &self,
@@ -193,7 +212,15 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::ProposeMetadataRequest,
     ) -> Result<internal::ProposeMetadataResponse, PeerError> {
-        self.call(address, node_methods::PROPOSE_METADATA, request).await
+        let unsent = BrokerError::NotLeader { leader: None };
+        self.call_or_unsent(
+            address,
+            node_methods::PROPOSE_METADATA,
+            request,
+            Duration::ZERO,
+            unsent,
+        )
+        .await
     }
 
     async fn fetch_entries(
@@ -312,15 +339,8 @@ impl PeerCalls for GrpcPeerCalls {
         let wait = ask_request.map_or(0, |ask_request| u64::from(ask_request.timeout_ms));
         let service =
             ask_request.map(|ask_request| ask_request.service.clone()).unwrap_or_default();
-        let channel = self.channel(address, ExpectedPeer::Known)?;
-        let (message, wait) = (AnyMessage::new(request), Duration::from_millis(wait));
-        let response = self.exchange(channel, node_methods::FORWARD_ASK, message, wait).await;
-        let response = response.map_err(|status| match was_not_sent(&status) {
-            // The request was not delivered, so it can be retried on another node.
-            true => status_of(&BrokerError::NoResponders { service }, &|_| None),
-            false => status,
-        });
-        decode(address, response)
+        let (wait, unsent) = (Duration::from_millis(wait), BrokerError::NoResponders { service });
+        self.call_or_unsent(address, node_methods::FORWARD_ASK, request, wait, unsent).await
     }
 
     async fn forward_fetch(
@@ -492,5 +512,31 @@ impl PeerCalls for GrpcPeerCalls {
         request: v1::ResetOffsetsRequest,
     ) -> Result<v1::ResetOffsetsResponse, PeerError> {
         self.call(address, node_methods::FORWARD_RESET_OFFSETS, request).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpSocket;
+
+    use super::*;
+    use crate::env::Tasks;
+
+    #[tokio::test]
+    async fn proposal_that_cannot_connect_has_had_no_effect() {
+        // Bound, so that no other test takes the port, but not listening.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap().to_string();
+        let tasks = Tasks::new(tokio::runtime::Handle::current());
+        let dialer = Dialer::new(None, tasks.clone());
+        let streams = Arc::new(GrpcPeerStreams::new(tasks, dialer.clone()));
+        let calls = GrpcPeerCalls::new(dialer, streams);
+
+        let error = calls.propose_metadata(&address, Default::default()).await.unwrap_err();
+        assert!(
+            matches!(&error, PeerError::Refused { reason, .. } if reason == "NOT_LEADER"),
+            "{error}"
+        );
     }
 }

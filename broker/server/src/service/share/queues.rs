@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_proto::v1::{self, position};
 
 use super::ShareService;
+use crate::cluster::forwarding::prerequisite_failed;
 use crate::cluster::group_config::OffsetReset;
 use crate::cluster::{GroupConfig, QueueView, TopicView};
 use crate::error::QueueErrorKind;
@@ -47,7 +48,11 @@ impl ShareService {
             ..Default::default()
         };
         // Boxed, so that this rare path does not enlarge the future of every request.
-        Box::pin(self.queue_service.create_unchecked(&self.node, request)).await?;
+        let created = Box::pin(self.queue_service.create_unchecked(&self.node, request)).await;
+        created.map_err(|error| match error {
+            CallError::Local(error) => prerequisite_failed(error).into(),
+            error => error,
+        })?;
         Ok(find().ok_or_else(|| QueueErrorKind::unknown(&name))?)
     }
 }

@@ -50,13 +50,15 @@ impl GenerationalSet {
     }
 }
 
-impl PasswordCache {
-    pub fn new() -> Self {
+impl Default for PasswordCache {
+    fn default() -> Self {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new());
         let key = key.expect("the system's random source works");
         Self { key, correct: Mutex::default(), wrong: Mutex::default() }
     }
+}
 
+impl PasswordCache {
     pub fn fingerprint(&self, name: &str, password: &str, user: Option<&UserImage>) -> Fingerprint {
         let stored_keys = user.into_iter().flat_map(|it| &it.scram).map(|it| &it.stored_key[..]);
         let mut context = hmac::Context::with_key(&self.key);
@@ -88,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_change_of_any_stored_credential_changes_the_fingerprint() {
-        let cache = PasswordCache::new();
+        let cache = PasswordCache::default();
         let fingerprint = |stored_keys: [&'static str; 2]| {
             let scram =
                 stored_keys.map(|key| ScramImage { stored_key: key.into(), ..Default::default() });
@@ -102,7 +104,7 @@ mod tests {
 
     #[test]
     fn guesses_evict_neither_a_correct_password_nor_a_repeated_one() {
-        let cache = PasswordCache::new();
+        let cache = PasswordCache::default();
         let fingerprint = |password: &str| cache.fingerprint("ada", password, None);
         let (correct, outdated) = (fingerprint("correct"), fingerprint("outdated"));
         cache.insert(correct, true);

@@ -29,7 +29,7 @@ impl Passwords {
     /// Hashing may use half as many threads as the runtime has.
     pub(super) fn new(runtime_threads: usize) -> Self {
         let hashers = Arc::new(Semaphore::new((runtime_threads / 2).max(1)));
-        Self { attempts: Attempts::default(), cache: PasswordCache::new(), hashers }
+        Self { attempts: Attempts::default(), cache: PasswordCache::default(), hashers }
     }
 }
 

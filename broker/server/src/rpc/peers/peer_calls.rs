@@ -104,6 +104,19 @@ impl GrpcPeerCalls {
         decode(address, response)
     }
 
+    /// Calls a leader. One that accepts no connection counts as no leader, so that the request
+    /// waits for its successor.
+    async fn call_leader<Resp: Message + Default>(
+        &self,
+        address: &str,
+        method: &'static str,
+        request: impl Message + 'static,
+        wait: Duration,
+    ) -> Result<Resp, PeerError> {
+        let unsent = BrokerError::NotLeader { leader: None };
+        self.call_or_unsent(address, method, request, wait, unsent).await
+    }
+
     /// Makes a call that fails with `unsent` if no connection could be opened, so that the caller
     /// can tell this from a lost response.
     async fn call_or_unsent<Resp: Message + Default>(
@@ -212,15 +225,7 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::ProposeMetadataRequest,
     ) -> Result<internal::ProposeMetadataResponse, PeerError> {
-        let unsent = BrokerError::NotLeader { leader: None };
-        self.call_or_unsent(
-            address,
-            node_methods::PROPOSE_METADATA,
-            request,
-            Duration::ZERO,
-            unsent,
-        )
-        .await
+        self.call_leader(address, node_methods::PROPOSE_METADATA, request, Duration::ZERO).await
     }
 
     async fn fetch_entries(
@@ -285,7 +290,7 @@ impl PeerCalls for GrpcPeerCalls {
         request: v1::ProduceRequest,
     ) -> Result<v1::ProduceResponse, PeerError> {
         let wait = produce_timeout(request.timeout_ms);
-        self.call_with_wait(address, node_methods::FORWARD_PRODUCE, request, wait).await
+        self.call_leader(address, node_methods::FORWARD_PRODUCE, request, wait).await
     }
 
     async fn forward_conditional_produce(
@@ -294,7 +299,7 @@ impl PeerCalls for GrpcPeerCalls {
         request: v1::ConditionalProduceRequest,
     ) -> Result<v1::ProduceResponse, PeerError> {
         let wait = produce_timeout(request.request.as_ref().map_or(0, |it| it.timeout_ms));
-        self.call_with_wait(address, node_methods::FORWARD_CONDITIONAL_PRODUCE, request, wait).await
+        self.call_leader(address, node_methods::FORWARD_CONDITIONAL_PRODUCE, request, wait).await
     }
 
     async fn forward_claim_fence(
@@ -303,7 +308,7 @@ impl PeerCalls for GrpcPeerCalls {
         request: v1::ClaimFenceRequest,
     ) -> Result<v1::ClaimFenceResponse, PeerError> {
         let wait = produce_timeout(0);
-        self.call_with_wait(address, node_methods::FORWARD_CLAIM_FENCE, request, wait).await
+        self.call_leader(address, node_methods::FORWARD_CLAIM_FENCE, request, wait).await
     }
 
     async fn forward_commit_offsets(
@@ -311,7 +316,8 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: v1::CommitOffsetsRequest,
     ) -> Result<v1::CommitOffsetsResponse, PeerError> {
-        self.call(address, node_methods::FORWARD_COMMIT_OFFSETS, request).await
+        self.call_leader(address, node_methods::FORWARD_COMMIT_OFFSETS, request, Duration::ZERO)
+            .await
     }
 
     async fn forward_transaction_offsets(
@@ -349,7 +355,7 @@ impl PeerCalls for GrpcPeerCalls {
         request: v1::FetchRequest,
     ) -> Result<v1::FetchResponse, PeerError> {
         let wait = Duration::from_millis(u64::from(request.wait_ms_max));
-        self.call_with_wait(address, node_methods::FORWARD_FETCH, request, wait).await
+        self.call_leader(address, node_methods::FORWARD_FETCH, request, wait).await
     }
 
     async fn forward_uncommitted_fetch(
@@ -358,7 +364,7 @@ impl PeerCalls for GrpcPeerCalls {
         request: v1::FetchRequest,
     ) -> Result<v1::FetchResponse, PeerError> {
         let wait = Duration::from_millis(u64::from(request.wait_ms_max));
-        self.call_with_wait(address, node_methods::FORWARD_UNCOMMITTED_FETCH, request, wait).await
+        self.call_leader(address, node_methods::FORWARD_UNCOMMITTED_FETCH, request, wait).await
     }
 
     async fn call_queue(
@@ -366,7 +372,7 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::CallQueueRequest,
     ) -> Result<internal::CallQueueResponse, PeerError> {
-        self.call_with_wait(address, node_methods::CALL_QUEUE, request, QUEUE_WAIT_MAX).await
+        self.call_leader(address, node_methods::CALL_QUEUE, request, QUEUE_WAIT_MAX).await
     }
 
     async fn measure_backlogs(
@@ -390,7 +396,7 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: v1::FindEpochRequest,
     ) -> Result<v1::FindEpochResponse, PeerError> {
-        self.call(address, node_methods::FORWARD_FIND_EPOCH, request).await
+        self.call_leader(address, node_methods::FORWARD_FIND_EPOCH, request, Duration::ZERO).await
     }
 
     async fn forward_trim(
@@ -398,7 +404,7 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: v1::TopicServiceTrimRequest,
     ) -> Result<v1::TopicServiceTrimResponse, PeerError> {
-        self.call(address, node_methods::FORWARD_TRIM, request).await
+        self.call_leader(address, node_methods::FORWARD_TRIM, request, Duration::ZERO).await
     }
 
     async fn forward_restore(
@@ -407,7 +413,7 @@ impl PeerCalls for GrpcPeerCalls {
         request: v1::TopicServiceRestoreRequest,
     ) -> Result<v1::TopicServiceRestoreResponse, PeerError> {
         let wait = Duration::from_millis(u64::from(crate::service::TIMEOUT_MS_DEFAULT));
-        self.call_with_wait(address, node_methods::FORWARD_RESTORE, request, wait).await
+        self.call_leader(address, node_methods::FORWARD_RESTORE, request, wait).await
     }
 
     async fn forward_renew(
@@ -503,7 +509,7 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: v1::GroupServiceDeleteRequest,
     ) -> Result<v1::GroupServiceDeleteResponse, PeerError> {
-        self.call(address, node_methods::FORWARD_DELETE_GROUP, request).await
+        self.call_leader(address, node_methods::FORWARD_DELETE_GROUP, request, Duration::ZERO).await
     }
 
     async fn forward_reset_offsets(
@@ -511,7 +517,8 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: v1::ResetOffsetsRequest,
     ) -> Result<v1::ResetOffsetsResponse, PeerError> {
-        self.call(address, node_methods::FORWARD_RESET_OFFSETS, request).await
+        self.call_leader(address, node_methods::FORWARD_RESET_OFFSETS, request, Duration::ZERO)
+            .await
     }
 }
 
@@ -523,7 +530,7 @@ mod tests {
     use crate::env::Tasks;
 
     #[tokio::test]
-    async fn proposal_that_cannot_connect_has_had_no_effect() {
+    async fn write_that_cannot_connect_has_had_no_effect() {
         // Bound, so that no other test takes the port, but not listening.
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -533,10 +540,16 @@ mod tests {
         let streams = Arc::new(GrpcPeerStreams::new(tasks, dialer.clone()));
         let calls = GrpcPeerCalls::new(dialer, streams);
 
-        let error = calls.propose_metadata(&address, Default::default()).await.unwrap_err();
-        assert!(
-            matches!(&error, PeerError::Refused { reason, .. } if reason == "NOT_LEADER"),
-            "{error}"
-        );
+        for error in [
+            calls.propose_metadata(&address, Default::default()).await.unwrap_err(),
+            calls.forward_produce(&address, Default::default()).await.unwrap_err(),
+            calls.forward_commit_offsets(&address, Default::default()).await.unwrap_err(),
+            calls.call_queue(&address, Default::default()).await.unwrap_err(),
+        ] {
+            assert!(
+                matches!(&error, PeerError::Refused { reason, .. } if reason == "NOT_LEADER"),
+                "{error}"
+            );
+        }
     }
 }

@@ -196,10 +196,7 @@ impl DeadLetterService {
         });
         let group = requeue_group_of(&returned.topic);
         let request = v1::CommitOffsetsRequest { group, offsets: offsets.collect() };
-        self.node
-            .retries(RetryMode::IdempotentWrite(COORDINATOR), None)
-            .run(|| self.offsets.commit_anywhere(request.clone()))
-            .await
+        self.offsets.commit_anywhere(request).await
     }
 
     pub(super) async fn fetch_returned(

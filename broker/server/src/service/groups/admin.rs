@@ -13,6 +13,7 @@ use crate::cluster::{Node, QueueView};
 use crate::error::{Argument, BrokerError, QueueErrorKind};
 use crate::groups::{DescribedGroup, GroupSummary};
 use crate::service::authorizer::groups::{hide_topics, hide_topics_of_members};
+use crate::service::error::from_leader;
 use crate::service::{CallError, GatheredResults, GroupKind, GroupReport};
 
 impl GroupService {
@@ -154,7 +155,11 @@ impl GroupService {
             .at_coordinator(
                 async { Ok(self.delete(principal, group).await?) },
                 |address| async move {
-                    self.calls.forward_delete_group(&address, request).await.map(drop)
+                    self.calls
+                        .forward_delete_group(&address, request)
+                        .await
+                        .map(drop)
+                        .map_err(from_leader)
                 },
             )
             .await?;

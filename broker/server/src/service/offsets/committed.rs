@@ -8,13 +8,13 @@ use highwater_proto::v1;
 use super::OffsetService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::peer::PeerError;
+use crate::cluster::forwarding::RetryMode;
 use crate::error::BrokerError;
 use crate::groups::{CommittedOffset, NewOffset};
 use crate::service::FaultPoint;
 use crate::service::consume::fetch::start;
 use crate::service::cursors::cursor::Cursor;
-use crate::service::error::{CallError, from_peer};
+use crate::service::error::{CallError, from_leader, from_peer};
 
 /// The number of positions that a reset resolves concurrently.
 const LOOKUP_CONCURRENCY: usize = 16;
@@ -81,7 +81,11 @@ impl OffsetService {
         let forwarded = request.clone();
         let is_dry_run = request.dry_run;
         let reset = self.at_coordinator(self.reset_offsets_here(request), |address| async move {
-            self.calls.forward_reset_offsets(&address, forwarded).await
+            self.calls.forward_reset_offsets(&address, forwarded).await.map_err(if is_dry_run {
+                from_peer
+            } else {
+                from_leader
+            })
         });
         let reset = reset.await?;
         if !is_dry_run {
@@ -195,7 +199,9 @@ impl OffsetService {
         let request = v1::FetchOffsetsRequest { group: group.to_owned() };
         self.at_coordinator(
             async { Ok(self.fetch_offsets_here(group).await?) },
-            |address| async move { self.calls.forward_fetch_offsets(&address, request).await },
+            |address| async move {
+                self.calls.forward_fetch_offsets(&address, request).await.map_err(from_peer)
+            },
         )
         .await
     }
@@ -208,13 +214,13 @@ impl OffsetService {
         forward: impl FnOnce(String) -> Forwarded,
     ) -> Result<T, CallError>
     where
-        Forwarded: Future<Output = Result<T, PeerError>>,
+        Forwarded: Future<Output = Result<T, CallError>>,
     {
         match local.await {
             Err(CallError::Local(BrokerError::NotCoordinator { leader: Some(leader) }))
                 if leader != self.node.id() =>
             {
-                forward(self.node.internal_address_of(leader)?).await.map_err(from_peer)
+                forward(self.node.internal_address_of(leader)?).await
             }
             outcome => outcome,
         }
@@ -254,12 +260,21 @@ impl OffsetService {
         &self,
         request: v1::CommitOffsetsRequest,
     ) -> Result<(), CallError> {
-        let forwarded = request.clone();
-        let stored = self.at_coordinator(
-            async { Ok(self.commit_offsets_here(request).await?) },
-            |address| async move { self.calls.forward_commit_offsets(&address, forwarded).await },
-        );
-        stored.await.map(drop)
+        let request = &request;
+        let attempt = || {
+            self.at_coordinator(
+                async move { Ok(self.commit_offsets_here(request.clone()).await?) },
+                move |address| async move {
+                    self.calls
+                        .forward_commit_offsets(&address, request.clone())
+                        .await
+                        .map_err(from_leader)
+                },
+            )
+        };
+        let mut retries =
+            self.node.retries(RetryMode::IdempotentWrite("the group coordinator"), None);
+        retries.run(attempt).await.map(drop)
     }
 
     /// Rejects a cursor that an older coordinator would accept without storing it.

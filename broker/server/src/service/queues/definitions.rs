@@ -51,7 +51,7 @@ impl QueueService {
             self.audit_queue(principal, Operation::CREATE, &queue.name, change);
             self.topics.retain_letters_of_queue(Some(principal), &queue).await;
         }
-        self.started_queue(&queue, is_new).await
+        self.started_queue(&queue, is_new, request.if_not_exists).await
     }
 
     /// Creates a queue without checking permissions, and without its dead-letter topic.
@@ -63,7 +63,7 @@ impl QueueService {
         let creation = self.validate_new_queue(&request).await?;
         let (queue, is_new) = self.store_queue(node, creation, &request).await?;
         self.topics.retain_letters_of_queue(None, &queue).await;
-        self.started_queue(&queue, is_new).await
+        self.started_queue(&queue, is_new, request.if_not_exists).await
     }
 
     async fn validate_new_queue(
@@ -133,6 +133,7 @@ impl QueueService {
         &self,
         queue: &QueueView,
         is_new: bool,
+        is_repeatable: bool,
     ) -> Result<v1::QueueServiceCreateResponse, CallError> {
         // A queue that was only validated has no ID.
         if queue.id != 0 {
@@ -140,6 +141,10 @@ impl QueueService {
             let request = Request::AwaitStarted(AwaitStarted {});
             let started = self.call_partitions(queue, partitions, &request);
             started.try_for_each(|_| std::future::ready(Ok(()))).await.map_err(|error| {
+                if !is_repeatable {
+                    let why = "the queue was created, but has not started on every partition";
+                    return BrokerError::OutcomeUnknown { why };
+                }
                 let name = &queue.name;
                 let why = format!("queue '{name}' exists, but has not started everywhere: {error}");
                 BrokerError::NotReady { why }

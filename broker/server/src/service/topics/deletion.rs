@@ -11,7 +11,7 @@ use crate::access::{Principal, Resource};
 use crate::cluster;
 use crate::error::BrokerError;
 use crate::service::authorizer::topics::Grant;
-use crate::service::error::{CallError, from_peer};
+use crate::service::error::{CallError, from_leader};
 use crate::service::topic_config::TopicConfig;
 use crate::service::{reject_internal_topic, wire_offset, with_deferred_inputs};
 
@@ -132,7 +132,7 @@ impl TopicService {
             Ok(response) => return Ok(response),
             Err(error) => self.node.forwarding_address(error)?,
         };
-        self.calls.forward_trim(&address, request.clone()).await.map_err(from_peer)
+        self.calls.forward_trim(&address, request.clone()).await.map_err(from_leader)
     }
 
     /// Trims a partition that this node leads; a forwarded request ends here.

@@ -12,7 +12,7 @@ use crate::groups::{
 };
 use crate::replica::ProducerEpoch;
 use crate::service::FaultPoint;
-use crate::service::error::CallError;
+use crate::service::error::{CallError, from_peer};
 use crate::service::offsets::kafka::{CommitError, CommitOutcome};
 use crate::transactions::Enlist;
 
@@ -58,13 +58,12 @@ impl TransactionService {
             offsets: Some(offsets),
         };
         let forwarded = request.clone();
-        let stored =
-            self.offsets.at_coordinator(
-                async { Ok(self.commit_transaction_offsets_here(request).await?) },
-                |address| async move {
-                    self.calls.forward_transaction_offsets(&address, forwarded).await
-                },
-            );
+        let stored = self.offsets.at_coordinator(
+            async { Ok(self.commit_transaction_offsets_here(request).await?) },
+            |address| async move {
+                self.calls.forward_transaction_offsets(&address, forwarded).await.map_err(from_peer)
+            },
+        );
         stored.await.map(drop)
     }
 

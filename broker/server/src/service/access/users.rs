@@ -71,7 +71,7 @@ impl AccessService {
         let v1::PutUserRequest { name, password, rights, is_new } = request;
         let has_password = !password.is_empty();
         let check_name = if has_password { check_password_user_name } else { check_user_name };
-        check_name(&name).or_else(|error| Err(invalid("user", error.to_string())))?;
+        check_name(&name).map_err(|error| invalid("user", error.to_string()))?;
         if has_password && !PASSWORD_BYTES.contains(&password.len()) {
             return Err(invalid("password", "must be 8 to 1024 bytes long"));
         }
@@ -110,7 +110,7 @@ impl AccessService {
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         check_password_user_name(name)
-            .or_else(|error| Err(invalid(INVALID_CREDENTIAL, error.to_string())))?;
+            .map_err(|error| invalid(INVALID_CREDENTIAL, error.to_string()))?;
         if !set.iter().all(|it| ITERATIONS.contains(&it.iterations) && !it.salt.is_empty()) {
             return Err(invalid(INVALID_CREDENTIAL, "needs a salt and 4096 to 16384 iterations"));
         }

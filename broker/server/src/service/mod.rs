@@ -36,6 +36,7 @@ mod schedules;
 mod schemas;
 mod share;
 mod share_queues;
+mod shared;
 mod topics;
 mod transactions;
 mod wiring;
@@ -130,13 +131,13 @@ pub(crate) use self::share::{
     ShareOutcome, SharePartition, SharePartitionError, SharePartitionOutcome, ShareRequest,
     ShareSessionError, ShareTopicOffsets,
 };
+pub(crate) use self::shared::ServiceDeps;
 use self::topics::TopicService;
 pub(crate) use self::topics::creation::NewTopic;
 pub(crate) use self::topics::update::{UpdatePlan, summary};
 use self::transactions::TransactionService;
 pub(crate) use self::transactions::kafka::AddPartitionsError;
 pub(crate) use self::transactions::offsets::KafkaTransactionOffsets;
-pub(crate) use self::wiring::ServiceDeps;
 use crate::budget::ReadLimits;
 use crate::cluster::Node;
 pub(crate) use crate::cluster::{

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::authorizer::Authorizer;
 use super::cluster::ClusterService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::cluster::Node;
 use crate::env::Tasks;
 

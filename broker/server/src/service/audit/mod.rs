@@ -12,7 +12,7 @@ use super::authorizer::Authorizer;
 use super::authorizer::audit::AUDIT_TOPIC;
 use super::authorizer::audit_queue::{AuditEvent, AuditQueue, Count};
 use super::produce::ProduceService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use super::{BatchOrigin, CallError};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::Node;

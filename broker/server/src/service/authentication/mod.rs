@@ -12,7 +12,7 @@ use self::passwords::Passwords;
 use self::provider::Provider;
 use super::authorizer::Authorizer;
 use super::quotas::QuotaService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::cluster::Node;
 use crate::config::Config;
 use crate::env::{Clock, Tasks};

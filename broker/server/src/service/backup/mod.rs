@@ -9,7 +9,7 @@ use highwater_proto::v1;
 
 use super::authorizer::Authorizer;
 use super::groups::GroupService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use super::{run_blocking, wire_offset};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use super::authorizer::Authorizer;
 use super::partitions::PartitionService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
 use crate::config::Config;

@@ -15,7 +15,7 @@ use super::authorizer::Authorizer;
 use super::fault_hook::Faults;
 use super::partitions::PartitionService;
 use super::quotas::QuotaService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::budget::ReadLimits;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;

@@ -11,7 +11,7 @@ use super::consume::ConsumeService;
 use super::partitions::PartitionService;
 use super::quotas::QuotaService;
 use super::schemas::SchemaService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::budget::ReadLimits;
 use crate::cluster::Node;
 use crate::env::{Clock, Tasks};

@@ -30,7 +30,7 @@ use super::partitions::PartitionService;
 use super::produce::ProduceService;
 use super::queues::redrive::bounded_ranges;
 use super::queues::{QueueService, check_max, count_or};
-use super::wiring::Shared;
+use super::shared::Shared;
 use super::{CallError, Isolation, count};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};

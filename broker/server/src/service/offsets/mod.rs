@@ -10,7 +10,7 @@ use super::cursors::CursorService;
 use super::fault_hook::Faults;
 use super::invalidation::Invalidation;
 use super::partitions::PartitionService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
 use crate::env::Clock;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use self::topic_lookup::TopicNames;
 use super::authorizer::Authorizer;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
 use crate::config::Config;

@@ -16,7 +16,7 @@ use super::quotas::QuotaService;
 use super::round_robin::RoundRobin;
 use super::schedules::ScheduleService;
 use super::schemas::SchemaService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
 use crate::config::Config;

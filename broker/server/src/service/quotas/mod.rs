@@ -11,7 +11,7 @@ use highwater_proto::v1;
 
 use self::buckets::QuotaBuckets;
 use super::authorizer::Authorizer;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::access::{AuthMethod, Principal};
 use crate::cluster::Node;
 use crate::env::Clock;

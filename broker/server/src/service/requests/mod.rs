@@ -12,7 +12,7 @@ use self::responders::Responders;
 use super::authorizer::Authorizer;
 use super::quotas::QuotaService;
 use super::round_robin::RoundRobin;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
 use crate::env::Clock;

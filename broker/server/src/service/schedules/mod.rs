@@ -17,7 +17,7 @@ use super::partitions::PartitionService;
 use super::quotas::QuotaService;
 use super::quotas::buckets::Limit;
 use super::schemas::SchemaService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use super::{CallError, FaultPoint, PublishError, reject_internal_topic};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};

@@ -7,7 +7,7 @@ mod validation;
 use std::sync::Arc;
 
 use super::authorizer::Authorizer;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::budget::ReadLimits;
 use crate::env::{Clock, Tasks};
 use crate::metrics::Metrics;

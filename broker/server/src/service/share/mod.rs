@@ -26,7 +26,7 @@ use super::fault_hook::Faults;
 use super::partitions::PartitionService;
 use super::queues::QueueService;
 use super::quotas::QuotaService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use super::{CallError, TopicIdError, partition_number};
 use crate::cluster::Node;
 use crate::env::Clock;

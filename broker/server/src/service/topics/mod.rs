@@ -13,7 +13,7 @@ use super::cluster::ClusterService;
 use super::offsets::OffsetService;
 use super::partitions::PartitionService;
 use super::partitions::topic_lookup::TopicNames;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
 use crate::config::Config;

@@ -11,7 +11,7 @@ use super::authorizer::Authorizer;
 use super::cluster::ClusterService;
 use super::fault_hook::Faults;
 use super::offsets::OffsetService;
-use super::wiring::Shared;
+use super::shared::Shared;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
 use crate::groups::Groups;

@@ -88,7 +88,8 @@ impl Queue {
         let Selection::Offsets(offsets) = selection else {
             let failed = self.state.failed().values();
             let stuck = failed.filter(|failed| failed.state() == FailedMessageState::Stuck);
-            return Ok(stuck.map(|failed| failed.offset).collect());
+            // A message whose retry is being written is no longer stuck.
+            return Ok(stuck.map(|it| it.offset).filter(|it| !self.is_changing(*it)).collect());
         };
         let retained = self.first_retained()..self.context.log.high_watermark;
         match offsets.iter().find(|offset| !retained.contains(offset)) {

@@ -107,6 +107,7 @@ fn backoff_doubles_to_its_limit_and_the_last_failure_is_final() {
     assert_eq!((stuck.delivery_count, &*stuck.reason), (4, "busy"));
     assert_eq!(partition.counts().stuck, 1);
     assert_eq!(partition.queue().retry(&Selection::AllStuck).unwrap(), 1);
+    assert_eq!(partition.queue().skip(&Selection::AllStuck).unwrap(), 0);
     partition.commit_all();
     assert_eq!(partition.take(1)[0].count, 1);
 }

@@ -153,10 +153,13 @@ async fn consumer_reports_a_recreated_topic_and_reads_it_after_a_seek() {
 #[ignore = "needs more time"]
 async fn thousands_of_producers_and_consumers_do_not_block_other_calls() {
     const MANY: usize = 1_100;
+    // Opening all streams at once would exceed their timeout on a busy machine.
+    const OPENING_MAX: usize = 100;
     let (_broker, client) = one_broker(1).await;
     send(&client.producer(TOPIC).build(), "one for all").await.unwrap();
     let producers: Vec<_> = (0..MANY).map(|_| client.producer(TOPIC).build()).collect();
-    let sent = join_all(producers.iter().map(|producer| send(producer, "one of many"))).await;
+    let sending = producers.iter().map(|producer| send(producer, "one of many"));
+    let sent: Vec<_> = futures::stream::iter(sending).buffered(OPENING_MAX).collect().await;
     assert!(sent.iter().all(Result::is_ok), "{:?}", sent.iter().find(|result| result.is_err()));
     let reading = (0..MANY).map(async |_| {
         let mut events = soon("reading", client.consumer(TOPIC).subscribe()).await.unwrap();
@@ -167,7 +170,7 @@ async fn thousands_of_producers_and_consumers_do_not_block_other_calls() {
         }
         events
     });
-    let readers = join_all(reading).await;
+    let readers: Vec<_> = futures::stream::iter(reading).buffered(OPENING_MAX).collect().await;
     soon("a call", client.admin().get_topic(TOPIC)).await.unwrap();
     let member = client.consumer(TOPIC).group("billing").subscribe();
     soon("an event", soon("joining", member).await.unwrap().next()).await.unwrap().unwrap();

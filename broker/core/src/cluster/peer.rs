@@ -337,6 +337,9 @@ pub trait PeerStreams: Send + Sync + 'static {
     /// drops the batch and returns false; the caller then reports the node as unreachable to its
     /// Raft groups.
     fn send(&self, to: NodeId, batch: internal::PeerBatch) -> bool;
+    /// Requests `count` streams to each peer, so that workers need not share one. A Raft group uses
+    /// stream `group % count`, which keeps its messages in order. Called before `set_peers`.
+    fn set_streams_per_peer(&self, _count: usize) {}
     /// Sets the peers to keep streams to, by id and internal address. Called whenever they change.
     fn set_peers(&self, peers: Vec<(NodeId, String)>);
     /// Closes all streams.

@@ -295,6 +295,29 @@ impl Node {
         accepts: impl Fn(&PartitionHandle) -> bool,
     ) -> Result<(Arc<TopicView>, PartitionHandle), BrokerError> {
         let found = self.topic(topic, topic_id)?;
+        let replica = self.find_replica_in(&found, topic_id, partition, accepts)?;
+        Ok((found, replica))
+    }
+
+    /// Like [`Node::route`], for a topic that [`Node::topic`] has just returned.
+    #[doc(hidden)]
+    pub fn route_partition(
+        &self,
+        topic: &TopicView,
+        topic_id: &str,
+        partition: u32,
+    ) -> Result<PartitionHandle, BrokerError> {
+        self.find_replica_in(topic, topic_id, partition, PartitionHandle::is_leader)
+    }
+
+    fn find_replica_in(
+        &self,
+        found: &TopicView,
+        topic_id: &str,
+        partition: u32,
+        accepts: impl Fn(&PartitionHandle) -> bool,
+    ) -> Result<PartitionHandle, BrokerError> {
+        let topic = found.name.as_str();
         if !topic_id.is_empty() && topic_id != found.id {
             return Err(self.if_authoritative(BrokerError::TopicIdMismatch {
                 topic: topic.to_owned(),
@@ -315,7 +338,7 @@ impl Node {
             !self.inner.fences.is_fenced(partition_view.group, replica.replica_id())
         };
         match self.engine().get(partition_view.group).filter(is_current) {
-            Some(replica) if accepts(&replica) => Ok((found, replica)),
+            Some(replica) if accepts(&replica) => Ok(replica),
             _ => Err(BrokerError::NotLeader { leader: self.leader_of(partition_view.group) }),
         }
     }

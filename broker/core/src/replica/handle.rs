@@ -175,7 +175,7 @@ impl PartitionHandle {
         may_sync: MaySync,
     ) -> oneshot::Receiver<Result<CoreResponse, BrokerError>> {
         let (sender, response) = oneshot::channel();
-        let input = Input::Propose { group: self.shared.group, body, response: sender };
+        let input = Input::Propose { group: self.shared.group, body, response: sender.into() };
         self.inbox.submit(input, may_sync);
         response
     }

@@ -19,6 +19,7 @@
 //! briefly, and never two at a time. Debug builds panic on the first lock that is taken out of
 //! order.
 
+mod append_set;
 mod cleanup;
 mod convert;
 mod core;
@@ -46,6 +47,7 @@ mod time_lookup;
 
 pub use self::core::{Appended, Quarantine, StateMachine};
 pub use self::core::{Conditions, Expectations, FirstSequence, ReplicaView, STATE_BYTES_MAX};
+pub use append_set::{Append, AppendResults, AppendSet};
 pub(crate) use cleanup::compaction_policy::{
     CompactionTriggers, ConfirmedSettings, SettingsRequest,
 };

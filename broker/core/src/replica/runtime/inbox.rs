@@ -70,9 +70,18 @@ impl Inbox {
     /// Queues a client's input, and processes it on this thread if possible: now, or at the end of
     /// the task's [deferral](deferral::with_deferred_inputs).
     pub fn submit(self: &Arc<Self>, input: Input, may_sync: MaySync) {
+        self.submit_all([input], may_sync);
+    }
+
+    /// Like [`Self::submit`] for several inputs, which one iteration processes together.
+    pub(crate) fn submit_all(
+        self: &Arc<Self>,
+        inputs: impl IntoIterator<Item = Input>,
+        may_sync: MaySync,
+    ) {
         let is_small = {
             let mut queue = self.queue.lock();
-            queue.add(input);
+            inputs.into_iter().for_each(|input| queue.add(input));
             queue.is_small()
         };
         self.defer_or_process(is_small, may_sync);

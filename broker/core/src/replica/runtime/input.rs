@@ -9,6 +9,7 @@ use highwater_storage::{StagedCompaction, StorageError, SyncPoint};
 use raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
+use super::responder::Responder;
 use super::sync_pacer::SyncUrgency;
 use super::worker_replica::Replica;
 use crate::error::BrokerError;
@@ -66,11 +67,7 @@ pub enum Input {
         incoming: Quiesce,
     },
     /// A proposal to append.
-    Propose {
-        group: u64,
-        body: ProposalBody,
-        response: oneshot::Sender<Result<CoreResponse, BrokerError>>,
-    },
+    Propose { group: u64, body: ProposalBody, response: Responder },
     /// Seal the active segment, so that its space can be freed.
     Seal { group: u64, done: oneshot::Sender<()> },
     /// Confirm leadership, and respond with the replica's state.

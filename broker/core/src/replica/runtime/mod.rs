@@ -8,6 +8,7 @@ pub(super) mod inbox;
 pub(super) mod input;
 pub(super) mod peer_heartbeats;
 pub(super) mod published;
+pub(super) mod responder;
 pub(super) mod sync_pacer;
 pub(super) mod syncer;
 pub(super) mod worker;

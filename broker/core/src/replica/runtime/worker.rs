@@ -13,12 +13,13 @@ use highwater_proto::internal::{GroupMessage, PeerBatch};
 use highwater_storage::{DiskReserve, HardState};
 use litemap::LiteMap;
 use raft::eraftpb::Message;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::delayed_commits::DelayedCommits;
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
 use super::input::{GroupSyncPoint, Input, MaySync, Queue};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
+use super::responder::Responder;
 use super::sync_pacer::SyncUrgency;
 use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
 use super::worker_replica::Replica;
@@ -47,7 +48,7 @@ const SEND_CLOCK_TICKS: u64 = 32;
 const PROGRESS_TICKS: u64 = 16;
 
 /// The response channel and arrival time of each pending request, by token.
-type PendingRequests = HashMap<u64, (oneshot::Sender<Result<CoreResponse, BrokerError>>, Duration)>;
+type PendingRequests = HashMap<u64, (Responder, Duration)>;
 
 /// The action that the calling thread must take after an iteration.
 pub(crate) enum IterationResult {
@@ -190,7 +191,7 @@ impl Worker {
                 }
             }
             Input::ReadIndex { group, response } => {
-                if let Some((token, replica)) = self.register_request(group, response) {
+                if let Some((token, replica)) = self.register_request(group, response.into()) {
                     replica.read_index_tokens.push(token);
                 }
             }
@@ -301,15 +302,11 @@ impl Worker {
     }
 
     /// Registers a request and returns the token that its response will carry.
-    fn register_request(
-        &mut self,
-        group: u64,
-        response: oneshot::Sender<Result<CoreResponse, BrokerError>>,
-    ) -> Option<(u64, &mut Replica)> {
+    fn register_request(&mut self, group: u64, response: Responder) -> Option<(u64, &mut Replica)> {
         let token = self.next_token;
         self.next_token += 1;
         let Some(replica) = self.replicas.get_mut(&group) else {
-            let _ = response.send(Err(BrokerError::NotLeader { leader: None }));
+            response.send(Err(BrokerError::NotLeader { leader: None }));
             return None;
         };
         self.pending.insert(token, (response, self.now));
@@ -662,7 +659,7 @@ impl Worker {
                 {
                     self.metrics.commit_latency(now.saturating_sub(since).as_secs_f64());
                 }
-                let _ = waiting.send(response);
+                waiting.send(response);
             }
         }
     }

@@ -336,7 +336,7 @@ impl Machine {
             transfers.push((group, chosen));
         }
         for (group, Proposal { token, body }) in self.proposals.drain(..) {
-            running.submit(token, |response| Input::Propose { group, body, response });
+            running.submit(token, |it| Input::Propose { group, body, response: it.into() });
         }
         for (group, token) in self.read_requests.drain(..) {
             running.submit(token, |response| Input::ReadIndex { group, response });

@@ -50,6 +50,7 @@ use super::options::log_options;
 pub use super::options::{
     NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError, SegmentTransfer,
 };
+pub use super::runtime::assignment::{WORKERS_MAX, worker_of, workers_for};
 
 /// Maximum open sealed segments per node. Each uses a file descriptor and a mapping. A process has
 /// only tens of thousands of those, and every partition needs one of each for its active segment.

@@ -1,5 +1,6 @@
 //! The threads that drive replicas and sync their logs, and the queues between them.
 
+pub(super) mod assignment;
 pub(super) mod background;
 pub(super) mod deferral;
 pub(super) mod delayed_commits;

@@ -3,6 +3,7 @@
 //! `RealDisk` is used in production. `SimDisk` keeps files in memory, loses unsynced data on a
 //! crash, and is deterministic for a given seed.
 
+mod group_commit;
 mod journaled;
 mod real;
 mod sim;
@@ -133,6 +134,15 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     fn allocate(&self, len: u64) -> io::Result<()>;
     /// Writes `parts` consecutively at `offset`. An error may leave a partial write.
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
+    /// Like `write_at`, but may keep the bytes in memory. Reads and syncs through the same disk
+    /// include them, but a killed process loses them unless they were flushed or synced.
+    fn write_behind(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.write_at(offset, parts)
+    }
+    /// Passes the bytes that `write_behind` kept in memory to the operating system.
+    fn flush_writes(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Zero-fills preallocated, unwritten space, because the first write to a block is more
     /// expensive to sync than later ones. This is only a hint and need not be durable.
     fn fill(&self, _offset: u64, _bytes: u64) {}
@@ -142,6 +152,10 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     /// For a mapped file the result is a zero-copy slice that keeps the mapping alive. The caller
     /// must not write to the range while the slice lives.
     fn read(&self, offset: u64, len: usize) -> io::Result<Bytes>;
+    /// Like `read` of `len_max` bytes, but may stop after `len_min` if the rest is stored elsewhere.
+    fn read_at_least(&self, offset: u64, _len_min: usize, len_max: usize) -> io::Result<Bytes> {
+        self.read(offset, len_max)
+    }
     /// Returns the first position at or after `offset` that may have been written, like
     /// `SEEK_DATA`, or `None` if there is none. The skipped bytes read as zeroes.
     fn written_from(&self, offset: u64) -> io::Result<Option<u64>> {

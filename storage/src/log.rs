@@ -54,7 +54,7 @@ pub use types::{
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 use active::ActiveSegment;
-use frame::{FrameHeader, PayloadChecksum, SegmentHeader, frame_bytes, padding};
+use frame::{FrameHeader, PayloadChecksum, SegmentHeader, frame_bytes};
 use scan::{Scan, SparsePoint};
 use segment::{CreateFailure, Segment};
 use state::{ListedSegment, Shared, State};
@@ -88,6 +88,7 @@ pub struct Log {
     must_roll: bool,
     /// A truncation or reset failed after its new segment may have reached the disk.
     interrupted: bool,
+    writes_behind: bool,
 }
 
 impl Log {
@@ -204,6 +205,7 @@ impl Log {
             dir_version_synced: 0,
             must_roll: false,
             interrupted: false,
+            writes_behind: false,
         }
     }
 
@@ -265,15 +267,23 @@ impl Log {
         };
         let position = self.active.position;
         let end = position + header.frame_bytes();
-        self.write_frame(&header, payload, end)?;
-        if let Some(points) = self.active.segment.points() {
+        segment::reserve(&*self.active.file, end, &self.options)
+            .io_context("allocate space in", &self.active.segment.path)?;
+        let written = self.active.write_frame(&header, payload, self.writes_behind);
+        self.must_roll |= written.is_err();
+        written.io_context("write", &self.active.segment.path)?;
+        if position >= self.active.next_point_at
+            && let Some(points) = self.active.segment.points()
+        {
             let point = SparsePoint {
                 position,
                 index: meta.index,
                 base_offset,
                 max_timestamp_before_ms: last_max_timestamp,
             };
-            points.write().add_if_due(self.options.index_interval_bytes, position, point);
+            let (mut points, interval) = (points.write(), self.options.index_interval_bytes);
+            points.add_if_due(interval, position, point);
+            self.active.next_point_at = points.next_due(interval);
         }
         self.active.position = end;
         if meta.offset_span > 0 {
@@ -312,25 +322,15 @@ impl Log {
         Ok(len)
     }
 
-    fn write_frame(
-        &mut self,
-        header: &FrameHeader,
-        payload: &[&[u8]],
-        end: u64,
-    ) -> Result<(), StorageError> {
-        segment::reserve(&*self.active.file, end, &self.options)
-            .io_context("allocate space in", &self.active.segment.path)?;
-        self.active.fill_ahead(end);
-        let head = header.encode();
-        let mut parts: Vec<&[u8]> = Vec::with_capacity(payload.len() + 2);
-        parts.push(&head);
-        parts.extend_from_slice(payload);
-        parts.push(padding(header.payload_len as usize));
-        let written = self.active.file.write_at(self.active.position, &parts);
-        if written.is_err() {
-            self.must_roll = true;
-        }
-        written.io_context("write", &self.active.segment.path)
+    /// Lets the disk keep small appends in memory. A killed process then loses the entries that
+    /// were neither synced nor [flushed](Self::flush).
+    pub fn set_write_behind(&mut self, is_enabled: bool) {
+        self.writes_behind = is_enabled;
+    }
+
+    /// Passes all appends to the operating system, so that they outlive this process.
+    pub fn flush(&self) -> Result<(), StorageError> {
+        self.active.file.flush_writes().io_context("write", &self.active.segment.path)
     }
 
     /// Preallocates space for `entries` payloads of `bytes` in total, so that appending them cannot
@@ -404,6 +404,8 @@ impl Log {
         start: LogStart,
         resets: bool,
     ) -> Result<ActiveSegment, CreateFailure> {
+        // Only the active segment may have buffered appends.
+        self.flush().map_err(|error| CreateFailure { error, header_written: false })?;
         let header = SegmentHeader {
             log_identity: self.identity,
             sequence: self.next_sequence,

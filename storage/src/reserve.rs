@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -25,24 +25,20 @@ pub struct DiskReserve {
     bytes: u64,
     /// Whether free space is polled, because a file cannot reserve space on this file system.
     polls_free_space: bool,
-    state: Mutex<ReserveState>,
+    /// Bytes drawn since the reserve was last full.
+    drawn: Mutex<u64>,
+    /// Changes only under the lock of `drawn`. Every append reads it.
+    is_intact: AtomicBool,
     release_calls: AtomicU64,
     /// The number of running calls to [`Self::lend`].
     loans: AtomicU64,
-}
-
-#[derive(Debug)]
-struct ReserveState {
-    is_intact: bool,
-    /// Bytes drawn since the reserve was last full.
-    drawn: u64,
 }
 
 impl DiskReserve {
     /// Opens a reserve of `bytes` (0 for none) in `dir`, which must exist. If the disk is already
     /// full, the reserve starts empty.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> Result<Self, StorageError> {
-        let state = Mutex::new(ReserveState { is_intact: bytes == 0, drawn: 0 });
+        let (drawn, is_intact) = (Mutex::new(0), AtomicBool::new(bytes == 0));
         let polls_free_space = bytes > 0
             && disk
                 .free_bytes_if_unreservable(dir)
@@ -50,7 +46,8 @@ impl DiskReserve {
                 .is_some();
         let (path, release_calls) = (dir.join(FILE_NAME), AtomicU64::new(0));
         let loans = AtomicU64::new(0);
-        let reserve = Self { disk, path, bytes, polls_free_space, state, release_calls, loans };
+        let reserve =
+            Self { disk, path, bytes, polls_free_space, drawn, is_intact, release_calls, loans };
         match reserve.refill() {
             Err(error) if !error.is_disk_full() => Err(error),
             _ => Ok(reserve),
@@ -71,7 +68,7 @@ impl DiskReserve {
 
     /// Returns whether the reserve is intact: false from its release until it is refilled.
     pub fn is_intact(&self) -> bool {
-        self.state.lock().is_intact
+        self.is_intact.load(Ordering::Acquire)
     }
 
     /// Former name of [`Self::is_intact`].
@@ -83,10 +80,10 @@ impl DiskReserve {
     /// Charges `bytes` of non-urgent writes to the reserve, and returns whether they are allowed.
     /// Such writes may use half of the reserve between refills.
     pub fn draw(&self, bytes: u64) -> bool {
-        let mut state = self.state.lock();
-        let fits = state.drawn.saturating_add(bytes) <= self.bytes / 2;
+        let mut drawn = self.drawn.lock();
+        let fits = drawn.saturating_add(bytes) <= self.bytes / 2;
         if fits {
-            state.drawn += bytes;
+            *drawn += bytes;
         }
         fits
     }
@@ -113,35 +110,37 @@ impl DiskReserve {
     }
 
     fn free(&self) -> bool {
-        let mut state = self.state.lock();
-        if !state.is_intact || self.bytes == 0 {
+        let _guard = self.drawn.lock();
+        if !self.is_intact() || self.bytes == 0 {
             return false;
         }
         // A file that cannot be removed is useless as a reserve, so mark it empty either way.
-        state.is_intact = false;
+        self.is_intact.store(false, Ordering::Release);
         self.polls_free_space || self.disk.remove_file(&self.path).is_ok()
     }
 
     /// Reserves the space again after a release. Fails with a disk-full error while there is not
     /// enough.
     pub fn refill(&self) -> Result<(), StorageError> {
-        let mut state = self.state.lock();
+        let mut drawn = self.drawn.lock();
         if self.polls_free_space {
             let dir = self.path.parent().unwrap_or(&self.path);
             let free = self
                 .disk
                 .free_bytes_if_unreservable(dir)
                 .io_context("check the free space in", dir)?;
-            state.is_intact =
-                free.is_none_or(|free| free >= self.bytes.saturating_add(HEADROOM_BYTES));
-            if !state.is_intact {
+            self.is_intact.store(
+                free.is_none_or(|free| free >= self.bytes.saturating_add(HEADROOM_BYTES)),
+                Ordering::Release,
+            );
+            if !self.is_intact() {
                 let full: io::Result<()> = Err(io::ErrorKind::StorageFull.into());
                 return full.io_context("find free space in", dir);
             }
-            state.drawn = 0;
+            *drawn = 0;
             return Ok(());
         }
-        if state.is_intact {
+        if self.is_intact() {
             return Ok(());
         }
         if self.loans.load(Ordering::Relaxed) > 0 {
@@ -151,7 +150,8 @@ impl DiskReserve {
         if self.disk.exists(&self.path) {
             let file = self.disk.open(&self.path, 0).io_context("open", &self.path)?;
             if file.len() == self.bytes {
-                *state = ReserveState { is_intact: true, drawn: 0 };
+                *drawn = 0;
+                self.is_intact.store(true, Ordering::Release);
                 return Ok(());
             }
             self.disk.remove_file(&self.path).io_context("remove", &self.path)?;
@@ -162,7 +162,8 @@ impl DiskReserve {
             let _ = self.disk.remove_file(&self.path);
             return Err(error).io_context("allocate space in", &self.path);
         }
-        *state = ReserveState { is_intact: true, drawn: 0 };
+        *drawn = 0;
+        self.is_intact.store(true, Ordering::Release);
         Ok(())
     }
 }

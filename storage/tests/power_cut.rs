@@ -119,7 +119,7 @@ fn lost_writes(machine: &Machine, method: Method, overwrites: bool, seed: u64) -
             }
         }
         machine.run("sync -f inner outer");
-        files.iter().for_each(|file| file.write_at(offset, &[&data]).unwrap());
+        files.iter().for_each(|file| file.write_behind(offset, &[&data]).unwrap());
         // Commit the files' new timestamps, as any unrelated fsync may. The sync under test then
         // finds no metadata to commit, which would have flushed the cache as a side effect.
         File::create(root.join("unrelated")).unwrap().sync_all().unwrap();

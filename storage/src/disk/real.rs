@@ -16,6 +16,7 @@ use highwater_platform::{
 };
 use parking_lot::Mutex;
 
+use super::group_commit::GroupCommit;
 use super::{Disk, DiskFile, DiskSpace, InUse, check_range};
 use crate::mapping::Mapping;
 
@@ -44,6 +45,8 @@ struct SyncfsAnchor {
     device: u64,
     dir: File,
     kind: FileSystem,
+    /// One `syncfs` serves all threads that wait for it.
+    group: GroupCommit<(), ()>,
     sync_latch: SyncLatch,
 }
 
@@ -55,7 +58,7 @@ impl SyncfsAnchor {
     /// Makes everything on the file system durable.
     fn sync(&self) -> io::Result<()> {
         let syncfs = self.kind.syncfs.as_ref().ok_or(io::ErrorKind::Unsupported)?;
-        self.sync_latch.run(|| syncfs.run(&self.dir))
+        self.group.run((), |_| self.sync_latch.run(|| syncfs.run(&self.dir)))
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
@@ -102,7 +105,8 @@ impl RealDisk {
         }
         let dir = open_dir(dir)?;
         let kind = platform().file_system(&dir)?;
-        let anchor = Arc::new(SyncfsAnchor { device, dir, kind, sync_latch: SyncLatch::default() });
+        let (group, sync_latch) = Default::default();
+        let anchor = Arc::new(SyncfsAnchor { device, dir, kind, group, sync_latch });
         anchors.push(Arc::clone(&anchor));
         Ok(anchor)
     }

@@ -1,20 +1,15 @@
 //! The active segment, which receives appends. It starts in a new or a recycled file.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::frame::{SEGMENT_HEADER_BYTES, SegmentHeader};
+use super::frame::{FrameHeader, SEGMENT_HEADER_BYTES, SegmentHeader, padding};
 use super::options::LogOptions;
 use super::scan::SparseIndex;
 use super::segment::{self, CreateFailure, Segment};
 use super::spare::Spare;
 use crate::disk::{Disk, DiskFile};
-
-/// Tuning of `fill_ahead`: the largest frame that benefits, the bytes zeroed at a time, and the
-/// segment size at which it starts. Tests use smaller values to match their segments.
-const FILL_FOR_BYTES_MAX: u64 = 16 << 10;
-const FILL_BYTES: u64 = if cfg!(test) { 700 } else { 256 << 10 };
-const FILL_FROM_BYTES: u64 = if cfg!(test) { 300 } else { 16 << 10 };
 
 /// The segment that receives appends.
 #[derive(Debug)]
@@ -23,8 +18,11 @@ pub(super) struct ActiveSegment {
     pub(super) file: Arc<dyn DiskFile>,
     /// The file position of the next frame.
     pub(super) position: u64,
-    /// The file's blocks have been written up to here, if only with zeroes; see `fill_ahead`.
-    pub(super) filled_to: u64,
+    /// Frames before this position add no point to the sparse index.
+    pub(super) next_point_at: u64,
+    /// The segment was reopened empty, so its header may never have been synced. A journaled sync
+    /// covers only what was written through this handle.
+    pub(super) must_rewrite_header: bool,
     /// The size at which the segment rolls.
     pub(super) bytes_max: u64,
     pub(super) since_ms: Option<i64>,
@@ -39,7 +37,7 @@ impl ActiveSegment {
     ) -> Result<Self, CreateFailure> {
         let path = dir.join(segment::file_name(header.sequence, header.start.first_index));
         let file = segment::create_file(disk, &path, &header, options)?;
-        Ok(Self::begin(path, file, 0, header, options))
+        Ok(Self::begin(path, file, header, options))
     }
 
     pub(super) fn reuse(
@@ -51,14 +49,12 @@ impl ActiveSegment {
     ) -> Result<Self, CreateFailure> {
         let path = dir.join(segment::file_name(header.sequence, header.start.first_index));
         let file = segment::reuse_file(disk, spare.path(), &path, &header, options)?;
-        let filled_to = file.len();
-        Ok(Self::begin(path, file, filled_to, header, options))
+        Ok(Self::begin(path, file, header, options))
     }
 
     fn begin(
         path: PathBuf,
         file: Arc<dyn DiskFile>,
-        filled_to: u64,
         header: SegmentHeader,
         options: &LogOptions,
     ) -> Self {
@@ -67,30 +63,33 @@ impl ActiveSegment {
             segment: Arc::new(Segment::new(path, header, opened)),
             file,
             position: SEGMENT_HEADER_BYTES as u64,
-            filled_to,
+            next_point_at: 0,
+            must_rewrite_header: false,
             bytes_max: options.segment_bytes,
             since_ms: None,
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.position == SEGMENT_HEADER_BYTES as u64
+    /// Writes a frame at `position`, and leaves it to the caller to advance that.
+    pub(super) fn write_frame(
+        &mut self,
+        header: &FrameHeader,
+        payload: &[&[u8]],
+        may_buffer: bool,
+    ) -> io::Result<()> {
+        if self.must_rewrite_header {
+            self.file.write_at(0, &[&self.segment.header.encode()])?;
+            self.must_rewrite_header = false;
+        }
+        let head = header.encode();
+        let parts = [&[&head[..]], payload, &[padding(header.payload_len as usize)]].concat();
+        match may_buffer {
+            true => self.file.write_behind(self.position, &parts),
+            false => self.file.write_at(self.position, &parts),
+        }
     }
 
-    /// Writes zeroes ahead of a frame that will end at `end`.
-    ///
-    /// Syncing a write to preallocated space also updates the file system's extent metadata, which
-    /// costs two or three more sequential writes. Zeroing ahead pays that cost once for many small
-    /// frames. Large frames and nearly empty logs do not benefit.
-    pub(super) fn fill_ahead(&mut self, end: u64) {
-        if end <= self.filled_to
-            || end - self.position > FILL_FOR_BYTES_MAX
-            || self.position < FILL_FROM_BYTES
-        {
-            return;
-        }
-        let to = (end + FILL_BYTES).min(self.file.len());
-        self.file.fill(end, to - end);
-        self.filled_to = to;
+    pub(super) fn is_empty(&self) -> bool {
+        self.position == SEGMENT_HEADER_BYTES as u64
     }
 }

@@ -99,6 +99,9 @@ impl LogReader {
             if index < state.start.first_index || index >= state.next_index {
                 return None;
             }
+            if let Some(next) = state.recent_at_index(index + 1) {
+                return Some(next.base_offset);
+            }
             state.segments.get(state.segment_of_index(index))?.clone()
         };
         if index + 1 == entry.info.end_index {
@@ -129,6 +132,7 @@ impl LogReader {
         bytes_max: u64,
         verify: impl Fn(&EntryMeta) -> bool,
     ) -> Result<Vec<StoredEntry>, StorageError> {
+        let recent;
         let segments = {
             let state = self.shared.state.read();
             if from < state.start.first_index {
@@ -140,6 +144,7 @@ impl LogReader {
             if from >= to {
                 return Ok(Vec::new());
             }
+            recent = state.recent_at_index(from);
             let first = state.segment_of_index(from);
             segments_to_read(
                 state.segments.range(first..),
@@ -151,7 +156,10 @@ impl LogReader {
         let mut budget = Budget::new(bytes_max);
         let mut next = from;
         for entry in &segments {
-            let mut frames = self.frames(entry, |points| points.before_index(from))?;
+            let mut frames = match recent {
+                Some(frame) => FrameIter::new(entry, self.segment_file(entry)?, frame.position),
+                None => self.frames(entry, |points| points.before_index(from))?,
+            };
             while next < entry.info.end_index.min(to) {
                 let frame = frames.next()?.ok_or_else(|| frames.missing_frame_error(next))?;
                 if frame.header.meta.index < next {
@@ -182,6 +190,7 @@ impl LogReader {
         to: u64,
         bytes_max: u64,
     ) -> Result<Vec<StoredEntry>, StorageError> {
+        let recent;
         let segments = {
             let state = self.shared.state.read();
             if from < state.start.next_offset {
@@ -190,6 +199,7 @@ impl LogReader {
             if from >= to || from >= state.next_offset {
                 return Ok(Vec::new());
             }
+            recent = state.recent_at_offset(from);
             let first = state.segment_of_offset(from);
             segments_to_read(
                 state.segments.range(first..),
@@ -201,7 +211,10 @@ impl LogReader {
         let mut budget = Budget::new(bytes_max);
         for entry in segments.iter().filter(|entry| entry.info.base_offset < entry.info.end_offset)
         {
-            let mut frames = self.frames(entry, |points| points.before_offset(from))?;
+            let mut frames = match recent {
+                Some(frame) => FrameIter::new(entry, self.segment_file(entry)?, frame.position),
+                None => self.frames(entry, |points| points.before_offset(from))?,
+            };
             while frames.next_index < entry.info.end_index {
                 let frame =
                     frames.next()?.ok_or_else(|| frames.missing_frame_error(frames.next_index))?;
@@ -300,8 +313,7 @@ impl LogReader {
             None => self.load_points(entry, &file)?,
         };
         let position = seek(&points.read()).unwrap_or(SEGMENT_HEADER_BYTES as u64);
-        let cursor = Cursor::new(file, entry.segment.identity(), position, entry.info.bytes);
-        Ok(FrameIter { entry, cursor, next_index: 0 })
+        Ok(FrameIter::new(entry, file, position))
     }
 
     /// Returns a segment's file, or `Compacted` if the segment was dropped in the meantime.
@@ -404,7 +416,12 @@ pub(super) struct FrameIter<'a> {
     next_index: u64,
 }
 
-impl FrameIter<'_> {
+impl<'a> FrameIter<'a> {
+    fn new(entry: &'a ListedSegment, file: Arc<dyn DiskFile>, position: u64) -> Self {
+        let cursor = Cursor::new(file, entry.segment.identity(), position, entry.info.bytes);
+        Self { entry, cursor, next_index: 0 }
+    }
+
     /// Returns the next frame, or `None` if it is missing or invalid.
     pub(super) fn next(&mut self) -> Result<Option<ScannedFrame>, StorageError> {
         let frame = match self.cursor.next() {

@@ -607,7 +607,8 @@ impl<'a> Recovery<'a> {
         let opened = Some((Arc::clone(&file), intact.scan.points.clone()));
         Ok(ActiveSegment {
             segment: Arc::new(Segment::new(path, intact.header, opened)),
-            filled_to: if intact.header.recycled { file.len() } else { 0 },
+            next_point_at: 0,
+            must_rewrite_header: position == SEGMENT_HEADER_BYTES as u64,
             file,
             position,
             bytes_max: self.options.segment_bytes,

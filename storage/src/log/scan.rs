@@ -48,13 +48,14 @@ pub(super) struct SparseIndex {
 impl SparseIndex {
     /// Adds `point` unless the last one is less than `interval` bytes away.
     pub(super) fn add_if_due(&mut self, interval: u32, position: u64, point: SparsePoint) {
-        let is_due = self
-            .points
-            .last()
-            .is_none_or(|last| position >= last.position.saturating_add(u64::from(interval)));
-        if is_due {
+        if position >= self.next_due(interval) {
             self.points.push(point);
         }
+    }
+
+    /// Returns the position from which the next point is due.
+    pub(super) fn next_due(&self, interval: u32) -> u64 {
+        self.points.last().map_or(0, |last| last.position.saturating_add(u64::from(interval)))
     }
 
     /// Forgets the points at or after `position`.

@@ -1,6 +1,7 @@
 //! A single segment file: creating and opening it, and iterating over its frames.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -259,33 +260,35 @@ impl Cursor {
         if header_end > self.end {
             return Ok(None);
         }
-        let header = self.slice(self.position, header_end)?;
-        let Some(header) = FrameHeader::decode(&header, self.identity) else {
+        let header = self.load(self.position, header_end)?;
+        let Some(header) = FrameHeader::decode(&self.window[header], self.identity) else {
             return Ok(None);
         };
         let frame_end = self.position + header.frame_bytes();
         if frame_end > self.end {
             return Ok(None);
         }
-        let payload = self.slice(header_end, header_end + u64::from(header.payload_len))?;
+        let payload = self.load(header_end, header_end + u64::from(header.payload_len))?;
+        let payload = self.window.slice(payload);
         let frame = ScannedFrame { position: self.position, header, payload };
         self.position = frame_end;
         Ok(Some(frame))
     }
 
-    /// Returns the bytes in `from..to`, which must lie within the cursor's range.
-    fn slice(&mut self, from: u64, to: u64) -> io::Result<Bytes> {
+    /// Moves the window over `from..to`, which must lie within the cursor's range, and returns
+    /// where those bytes are in the window.
+    fn load(&mut self, from: u64, to: u64) -> io::Result<Range<usize>> {
+        let needed = usize::try_from(to - from).map_err(io::Error::other)?;
         let window_end = self.window_start + self.window.len() as u64;
         if from < self.window_start || to > window_end {
             let end = to.max(page_end(from, self.window_bytes)).min(self.end);
             let len = usize::try_from(end - from).map_err(io::Error::other)?;
-            self.window = self.file.read(from, len)?;
+            self.window = self.file.read_at_least(from, needed, len)?;
             self.window_start = from;
             self.window_bytes = next_window_bytes(self.window_bytes);
         }
         let begin = usize::try_from(from - self.window_start).map_err(io::Error::other)?;
-        let end = usize::try_from(to - self.window_start).map_err(io::Error::other)?;
-        Ok(self.window.slice(begin..end))
+        Ok(begin..begin + needed)
     }
 }
 

@@ -24,6 +24,7 @@ use crate::small_file::{LatestVersion, StagedVersion};
 const SPARES_TARGET: usize = 2;
 /// Keep adding spares until they total this many bytes, because small segments are used up quickly.
 const SPARE_BYTES_TARGET: u64 = 32 << 20;
+const RECENT_FRAMES: usize = 8;
 
 /// Shared by a log and its readers.
 #[derive(Debug)]
@@ -135,6 +136,15 @@ pub(super) struct State {
     pub(super) next_offset: u64,
     pub(super) last_term: u64,
     pub(super) size_bytes: u64,
+    /// The last frames of the active segment, oldest first. Most reads start at one of them, and
+    /// would scan up to an index interval to find it.
+    recent: VecDeque<RecentFrame>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecentFrame {
+    pub(super) position: u64,
+    pub(super) base_offset: u64,
 }
 
 impl State {
@@ -148,6 +158,7 @@ impl State {
             next_offset: start.next_offset,
             last_term: start.prev_term,
             size_bytes: 0,
+            recent: VecDeque::new(),
         }
     }
 
@@ -160,6 +171,7 @@ impl State {
         self.next_offset = scan.info.end_offset;
         self.last_term = scan.last_term;
         self.size_bytes += scan.info.bytes;
+        self.recent.clear();
         self.segments.push_back(ListedSegment { info: scan.info, segment });
     }
 
@@ -171,6 +183,10 @@ impl State {
         self.next_offset += u64::from(meta.offset_span);
         self.last_term = meta.term;
         let Some(active) = self.segments.back_mut() else { return };
+        if self.recent.len() == RECENT_FRAMES {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(RecentFrame { position: active.info.bytes, base_offset });
         self.size_bytes += end_position - active.info.bytes;
         active.info.end_index = self.next_index;
         active.info.end_offset = self.next_offset;
@@ -179,6 +195,17 @@ impl State {
         if meta.offset_span > 0 {
             active.info.max_timestamp_ms = active.info.max_timestamp_ms.max(meta.max_timestamp_ms);
         }
+    }
+
+    /// Returns the frame of entry `index` if it is recent.
+    pub(super) fn recent_at_index(&self, index: u64) -> Option<RecentFrame> {
+        let age = usize::try_from(self.next_index.checked_sub(index)?).ok()?;
+        self.recent.get(self.recent.len().checked_sub(age)?).copied()
+    }
+
+    /// Returns the frame that holds `offset`, which must be in the log, if it is recent.
+    pub(super) fn recent_at_offset(&self, offset: u64) -> Option<RecentFrame> {
+        self.recent.iter().rfind(|frame| frame.base_offset <= offset).copied()
     }
 
     fn push_epoch_if_new(&mut self, epoch: Epoch) {

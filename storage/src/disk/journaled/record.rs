@@ -35,6 +35,7 @@ const RECORD_HEADER_BYTES: usize = 40;
 /// Piece header layout, in bytes: offset 8, length 4, path length 4. The path follows.
 const PIECE_HEADER_BYTES: usize = 16;
 const ALIGNMENT: usize = 8;
+static PAGE: [u8; 4096] = [0; 4096];
 /// Large records are written in chunks of about this size.
 const CHUNK_BYTES: u64 = 1 << 19;
 /// Read size. An unreadable window is treated as zeroes.
@@ -121,7 +122,8 @@ pub(super) fn write(
     sequence: u64,
     pieces: &[Piece<'_>],
 ) -> io::Result<()> {
-    let mut table = Vec::new();
+    let row_len = |piece: &Piece<'_>| PIECE_HEADER_BYTES + piece.path.as_os_str().len();
+    let mut table = Vec::with_capacity(pieces.iter().map(row_len).sum());
     for piece in pieces {
         let path = piece.path.as_os_str().as_encoded_bytes();
         table.extend(piece.offset.to_le_bytes());
@@ -139,7 +141,7 @@ pub(super) fn write(
     header[32..40].copy_from_slice(&(body as u64).to_le_bytes());
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&header[8..]);
-    let mut parts: Vec<&[u8]> = Vec::with_capacity(2 + pieces.len());
+    let mut parts: Vec<&[u8]> = Vec::with_capacity(3 + pieces.len());
     parts.extend([&[], &table[..]]);
     parts.extend(pieces.iter().map(|piece| piece.bytes));
     let (mut begin, mut bytes, mut at) = (1, 0, position + RECORD_HEADER_BYTES as u64);
@@ -154,6 +156,10 @@ pub(super) fn write(
         }
     }
     header[4..8].copy_from_slice(&hasher.finalize().to_le_bytes());
+    // The kernel would first read a partly overwritten page that is no longer cached.
+    let end = at + bytes;
+    let padding = end.next_multiple_of(PAGE.len() as u64).min(file.len()).saturating_sub(end);
+    parts.push(&PAGE[..usize::try_from(padding).map_err(io::Error::other)?]);
     if begin == 1 {
         parts[0] = &header;
         return file.write_at(position, &parts);
@@ -185,7 +191,7 @@ pub(super) fn read(file: &dyn DiskFile, path: &Path) -> Result<Contents, Storage
     } else {
         return Ok(Contents { generation: id.generation, bytes, records });
     };
-    let advice = "If the machine has not lost power since the broker last ran, this file may be removed: the logs hold all of its data";
+    let advice = "The logs may lack its latest events. In a cluster, treat it as a lost disk; a single node starts with what its logs hold once this file is moved away";
     Err(StorageError::corrupt(path, sequence, format!("{detail}. {advice}")))
 }
 

@@ -2,6 +2,8 @@
 
 use proptest::prelude::*;
 
+use super::record::{FIRST_RECORD, HalfId, Piece};
+use super::write_behind::BUFFERED_BYTES_MAX;
 use super::*;
 use crate::disk::{SimDisk, SimOp};
 
@@ -115,12 +117,17 @@ impl World {
         self.disk.sync_dir(path.parent().unwrap()).unwrap();
     }
 
+    /// Appends to a file. Sizes that are multiples of 5 are not buffered.
     fn write(&mut self, file: usize, bytes: usize) {
         let model = &mut self.files[file];
         let bytes = vec![model.incarnation; bytes];
         let at = model.bytes.len() as u64;
         model.file.allocate((at + bytes.len() as u64).next_multiple_of(512)).unwrap();
-        model.file.write_at(at, &[&bytes]).unwrap();
+        match bytes.len() % 5 {
+            0 => model.file.write_at(at, &[&bytes]).unwrap(),
+            _ => model.file.write_behind(at, &[&bytes]).unwrap(),
+        }
+        assert_eq!(model.file.read(at, bytes.len()).unwrap(), bytes);
         model.bytes.extend(bytes);
     }
 
@@ -401,12 +408,109 @@ fn writes_in_a_concurrent_sync_are_not_assumed_durable() {
     let mut world = journaled(0);
     world.write(0, 50);
     world.write(1, 50);
-    let other = world.files[0].file.unsynced().unwrap();
-    let pending = other.begin_sync(true);
-    let handles: Vec<_> = world.files.iter().map(|file| Arc::clone(&file.file)).collect();
-    assert!(!world.disk.sync_by_journal(&handles).unwrap());
-    other.finish_sync(pending, false);
-    assert!(world.disk.sync_by_journal(&handles).unwrap());
+    let other = Arc::clone(&world.files[0].file.unsynced().unwrap().0);
+    let _unfinished = other.begin_sync(false);
+    world.write(0, 51);
+    assert!(world.sync(&[0, 1]));
+    assert_eq!([0, 1].map(|file| world.disk.is_path_journaled(&path(file))), [false, true]);
+    world.sim.crash();
+    world.reopen();
+}
+
+/// Returns how many bytes of a file have reached the operating system.
+fn written_bytes(world: &World, file: usize) -> usize {
+    let raw = world.sim.open(&path(file), 0).unwrap();
+    let bytes = raw.read(0, usize::try_from(raw.len()).unwrap()).unwrap();
+    bytes.iter().take_while(|byte| **byte != 0).count()
+}
+
+#[test]
+fn buffered_appends_reach_the_file_in_blocks_or_when_the_disk_is_idle() {
+    let mut world = journaled(0);
+    for expected in [0, 0, 1024] {
+        world.write(0, 401);
+        assert!(world.sync(&[0, 1]));
+        assert_eq!(written_bytes(&world, 0), expected);
+    }
+    world.disk.checkpoint_full_half(Duration::ZERO).unwrap();
+    assert_eq!(written_bytes(&world, 0), 1203);
+    assert_eq!(world.disk.shared.write_behind.tail_bytes(), 0);
+}
+
+#[test]
+fn unsynced_appends_take_bounded_memory() {
+    let mut world = journaled(0);
+    for n in 0..600 {
+        world.write(n % FILES, 601);
+        assert!(world.disk.shared.write_behind.tail_bytes() < 2 * BUFFERED_BYTES_MAX + 1000);
+    }
+    assert!(world.sync(&[0, 1, 2, 3]));
+    world.sim.crash();
+    world.reopen();
+}
+
+#[test]
+fn failed_write_of_synced_appends_stops_the_disk_and_loses_nothing() {
+    let mut world = journaled(0);
+    world.write(0, 51);
+    assert!(world.sync(&[0, 1]));
+    world.sim.fail_next(SimOp::Write, io::ErrorKind::StorageFull);
+    let error = world.disk.open(&path(0), 0).unwrap_err();
+    assert_ne!(error.kind(), io::ErrorKind::StorageFull, "a full disk is retried");
+    world.disk.checkpoint_all().unwrap_err();
+    assert!(!world.sync(&[0, 1]));
+    world.reopen();
+}
+
+#[test]
+fn new_file_does_not_make_other_directories_bypass_the_journal() {
+    let mut world = journaled(0);
+    let dir = Path::new(ROOT).join("other");
+    world.disk.create_dir_all(&dir).unwrap();
+    let new = world.disk.create(&dir.join("0.log"), MAPPED_BYTES).unwrap();
+    new.write_at(0, &[b"header"]).unwrap();
+    world.write(0, 51);
+    let files = [new, Arc::clone(&world.files[0].file)];
+    world.disk.sync_many(&files, std::slice::from_ref(&dir)).unwrap();
+    assert!(world.disk.is_path_journaled(&path(0)) && !world.disk.is_path_journaled(&dir));
+}
+
+#[test]
+fn concurrent_syncs_and_checkpoints_survive_a_power_loss_at_any_moment() {
+    for seed in 0..40 {
+        let mut world = World::new(seed);
+        let World { sim, disk, files, .. } = &mut world;
+        let (sim, disk) = (&*sim, &*disk);
+        let has_crashed = &parking_lot::RwLock::new(false);
+        let append = |model: &mut ModelFile| {
+            let (at, bytes) = (model.bytes.len() as u64, [model.incarnation; 77]);
+            model.bytes.extend(bytes);
+            model.file.allocate(at + 77)?;
+            model.file.write_behind(at, &[&bytes])?;
+            disk.sync_many(std::slice::from_ref(&model.file), &[])?;
+            if *has_crashed.read() {
+                return Err(io::Error::other("too late to acknowledge"));
+            }
+            model.synced = model.bytes.len();
+            Ok(())
+        };
+        let (first, others) = files.split_first_mut().unwrap();
+        std::thread::scope(|scope| {
+            for model in others {
+                scope.spawn(move || (0..300).try_for_each(|_| append(model)));
+            }
+            scope.spawn(|| {
+                while !*has_crashed.read() {
+                    let _ = disk.checkpoint_full_half(Duration::from_micros(100));
+                }
+            });
+            let appended = (0..seed * 5).try_for_each(|_| append(first));
+            *has_crashed.write() = true;
+            sim.crash();
+            appended.unwrap();
+        });
+        world.reopen();
+    }
 }
 
 #[test]
@@ -437,7 +541,8 @@ fn payloads_cannot_forge_records() {
         model.file.write_at(0, &[records]).unwrap();
     }
     let handles: Vec<_> = world.files.iter().map(|file| Arc::clone(&file.file)).collect();
-    assert!(world.disk.sync_by_journal(&handles).unwrap());
+    world.disk.sync_many(&handles, &[]).unwrap();
+    assert!(world.disk.is_path_journaled(&path(0)));
     // Invalidate the enclosing record, as corruption or a new generation would.
     world.sim.flip(&journal, FIRST_RECORD as u64 + 9, 1).unwrap();
     assert_eq!(

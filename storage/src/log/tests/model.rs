@@ -32,6 +32,10 @@ enum Step {
     Crash {
         floor_known: bool,
     },
+    /// Kills the process, with the page cache intact.
+    Kill {
+        is_flushed: bool,
+    },
     FullDisk,
     FailAppend(SimOp),
     FailRoll(SimOp),
@@ -73,6 +77,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Reopen),
         1 => Just(Step::ReopenAfterTreeSync),
         3 => any::<bool>().prop_map(|floor_known| Step::Crash { floor_known }),
+        2 => any::<bool>().prop_map(|is_flushed| Step::Kill { is_flushed }),
         1 => Just(Step::FullDisk),
         1 => op().prop_map(Step::FailAppend),
         1 => op().prop_map(Step::FailRoll),
@@ -119,6 +124,13 @@ impl Model {
             self.entries.iter().filter(|entry| entry.meta.offset_span > 0).collect();
         let offsets = reader.read_offsets(self.start.next_offset, u64::MAX, u64::MAX).unwrap();
         assert!(offsets.iter().eq(visible.iter().copied()));
+        for entry in self.entries.iter().rev().take(3) {
+            let (index, only) = (entry.meta.index, std::slice::from_ref(entry));
+            assert_eq!(reader.entries(index, index + 1, 0).unwrap(), only);
+            for offset in entry.base_offset..entry.end_offset() {
+                assert_eq!(reader.read_offsets(offset, entry.end_offset(), 0).unwrap(), only);
+            }
+        }
         for time in [0, 100, 200] {
             let expected = visible.iter().find(|entry| entry.meta.max_timestamp_ms >= time);
             let got = reader.entry_at_time(time, u64::MAX).unwrap();
@@ -218,7 +230,7 @@ fn open_disk(sim: &SimDisk, journaled: bool) -> Arc<dyn Disk> {
         return disk;
     }
     // A few records fill a half.
-    Arc::new(JournaledDisk::open_with(disk, Path::new("data"), 8192).unwrap())
+    Arc::new(JournaledDisk::open_with(disk, Path::new("data"), 20_000).unwrap())
 }
 
 /// Reopens the log as a new process would, optionally after a power loss. `durable` is the floor.
@@ -257,8 +269,12 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
         failed_appends: Vec::new(),
     };
     // A failed sync is fatal: unwritten pages may be marked clean, which only a power loss reveals.
-    let is_fatal = |op| matches!(op, SimOp::Sync | SimOp::SyncDir);
+    // So is a failed write of buffered appends.
+    let writes_behind = journaled && !seed.is_multiple_of(4);
+    let is_fatal =
+        |op| matches!(op, SimOp::Sync | SimOp::SyncDir) || (writes_behind && op == SimOp::Write);
     for step in steps {
+        log.set_write_behind(writes_behind);
         match step {
             Step::Append { span, bytes, new_term } => {
                 model.term += u64::from(new_term);
@@ -338,6 +354,15 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
                 log = restart(log, &sim, &mut disk, &mut companion, (true, floor));
                 model.resync_after_reopen(&log);
             }
+            Step::Kill { is_flushed } => {
+                let floor = model.floor(model.durable);
+                if is_flushed {
+                    log.flush().unwrap();
+                    model.durable = log.last_index();
+                }
+                log = restart(log, &sim, &mut disk, &mut companion, (false, floor));
+                model.resync_after_reopen(&log);
+            }
             Step::FullDisk => {
                 sim.set_capacity(Some(sim.used_bytes()));
                 let big = model.append(&mut log, 1, 4000);
@@ -394,6 +419,15 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
             }
         }
         model.check(&log);
+    }
+}
+
+#[test]
+fn append_to_a_segment_that_was_empty_at_a_kill_survives_a_power_loss() {
+    let append = || Step::Append { span: 1, bytes: 10, new_term: false };
+    for seed in 0..20 {
+        let (kill, crash) = (Step::Kill { is_flushed: false }, Step::Crash { floor_known: false });
+        run(seed, vec![append(), Step::Sync, Step::Roll, kill, append(), Step::Sync, crash], true);
     }
 }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use super::*;
-use crate::disk::{RealDisk, SimOp};
+use crate::disk::SimOp;
 
 #[test]
 fn appended_entries_are_immediately_readable_with_their_offsets() {
@@ -292,26 +292,6 @@ fn reset_entries_do_not_reappear_if_the_new_header_is_corrupt() {
     header.write_at(0, &[&[0; 128]]).unwrap();
     let opened = Log::open(disk, Path::new(DIR), LogOptions::default(), 0);
     assert!(matches!(opened, Err(StorageError::Corrupt { .. })), "{opened:?}");
-}
-
-#[test]
-fn zero_fill_skips_large_frames_and_nearly_empty_logs() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
-    let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
-    let bytes_filled_ahead = |name: &str, sizes: &[usize]| {
-        let path = dir.path().join(name);
-        let mut log = Log::create(Arc::clone(&disk), &path, START, options.clone()).unwrap();
-        for size in sizes {
-            let meta = meta(log.last_index() + 1, 1, 1);
-            log.append(&meta, &[&vec![1; *size]]).unwrap();
-            sync(&mut log);
-        }
-        log.active.filled_to.saturating_sub(log.active.position)
-    };
-    assert_eq!(bytes_filled_ahead("little", &[50]), 0);
-    assert_eq!(bytes_filled_ahead("large", &[500, 100_000]), 0);
-    assert!(bytes_filled_ahead("small", &[500, 100]) > 0);
 }
 
 #[test]

@@ -1,0 +1,281 @@
+//! A file of a journaled disk: tracks its unsynced writes, and buffers small appends.
+
+use std::ffi::OsStr;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::Shared;
+use super::failure::Failure;
+use super::tail::Tail;
+use crate::disk::{DiskFile, InUse};
+
+/// Buffered appends reach their file in aligned blocks of this size. The kernel then allocates
+/// large pages, and writes each of them once.
+const BLOCK_BYTES: u64 = if cfg!(test) { 1 << 10 } else { 64 << 10 };
+/// The maximum unsynced bytes per file for a journaled sync. Above this, writing the bytes to both
+/// the journal and the file does not pay off.
+const JOURNALED_BYTES_MAX: u64 = 128 << 10;
+
+/// Tracks the writes to a file that are not yet durable.
+#[derive(Debug)]
+pub struct Unsynced(pub(super) Arc<TrackedFile>);
+
+/// A file whose writes can be journaled.
+#[derive(Debug)]
+pub(super) struct TrackedFile {
+    /// Relative to the journal's directory.
+    pub(super) path: Arc<OsStr>,
+    pub(super) file: Arc<dyn DiskFile>,
+    /// The last journal generation in which this file was registered.
+    pub(super) registered_in: AtomicU64,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    tail: Tail,
+    /// A range that covers all writes since the last sync began.
+    dirty: Range<u64>,
+    syncs_in_progress: u32,
+    /// Whether `WriteBehind` lists this file. It does whenever the tail has unwritten bytes.
+    is_buffering: bool,
+}
+
+impl State {
+    fn dirty_with(&self, range: Range<u64>) -> Range<u64> {
+        match (self.dirty.is_empty(), range.is_empty()) {
+            (true, _) => range,
+            (_, true) => self.dirty.clone(),
+            _ => self.dirty.start.min(range.start)..self.dirty.end.max(range.end),
+        }
+    }
+
+    /// Forgets the bytes that neither the file nor the next sync needs.
+    fn trim(&mut self) {
+        self.tail.trim(if self.dirty.is_empty() { u64::MAX } else { self.dirty.start });
+    }
+}
+
+/// The writes to one file that a sync in progress covers.
+#[derive(Debug)]
+pub(super) struct PendingSync<'a> {
+    pub(super) file: &'a Arc<TrackedFile>,
+    pub(super) range: Range<u64>,
+    /// The bytes to journal; `None` if the file must be synced in place.
+    pub(super) bytes: Option<Bytes>,
+}
+
+impl PendingSync<'_> {
+    /// Ends the sync. Unless the writes are durable, marks them unsynced again.
+    pub(super) fn finish(self, is_durable: bool) {
+        let mut state = self.file.state.lock();
+        state.syncs_in_progress -= 1;
+        if !is_durable {
+            state.dirty = state.dirty_with(self.range);
+        } else if !state.is_buffering {
+            state.trim();
+        }
+    }
+}
+
+impl TrackedFile {
+    pub(super) fn new(path: &OsStr, file: Arc<dyn DiskFile>, tail: Tail) -> Self {
+        let state = State { tail, dirty: 0..0, syncs_in_progress: 0, is_buffering: false };
+        Self { path: path.into(), file, registered_in: AtomicU64::new(0), state: Mutex::new(state) }
+    }
+
+    /// Takes the unsynced writes for a sync, which the caller must finish.
+    pub(super) fn begin_sync(self: &Arc<Self>, may_journal: bool) -> PendingSync<'_> {
+        let mut state = self.state.lock();
+        state.syncs_in_progress += 1;
+        let range = std::mem::take(&mut state.dirty);
+        // Writes taken by a concurrent sync are not durable until that sync completes.
+        let bytes = match may_journal && state.syncs_in_progress == 1 {
+            true if range.is_empty() => Some(Bytes::new()),
+            true => state.tail.get(&range),
+            false => None,
+        };
+        PendingSync { file: self, range, bytes }
+    }
+
+    /// Writes the buffered appends to the file.
+    pub(super) fn flush(&self, failure: &Failure) -> io::Result<()> {
+        self.write_out(&mut self.state.lock(), u64::MAX, failure)
+    }
+
+    /// Flushes the file, and frees its buffers.
+    pub(super) fn stop_buffering(&self, shared: &Shared) -> io::Result<()> {
+        let mut state = self.state.lock();
+        self.write_out(&mut state, u64::MAX, &shared.failure)?;
+        state.trim();
+        state.tail.shrink_to_fit();
+        if std::mem::take(&mut state.is_buffering) {
+            shared.write_behind.remove(&self.path);
+        }
+        Ok(())
+    }
+
+    fn write_out(&self, state: &mut State, end: u64, failure: &Failure) -> io::Result<()> {
+        failure.record_write(state.tail.write_out(&*self.file, end))
+    }
+
+    fn write(
+        self: &Arc<Self>,
+        offset: u64,
+        parts: &[&[u8]],
+        may_buffer: bool,
+        shared: &Shared,
+    ) -> io::Result<()> {
+        let Shared { write_behind, failure, .. } = shared;
+        let len: u64 = parts.iter().map(|part| part.len() as u64).sum();
+        let end = offset + len;
+        let state = &mut *self.state.lock();
+        if offset != state.tail.end() {
+            self.write_out(state, u64::MAX, failure)?;
+            state.tail.restart(offset);
+        }
+        let dirty = state.dirty_with(offset..end);
+        let is_copied = dirty.end - dirty.start <= JOURNALED_BYTES_MAX
+            && shared.load.favours_journal(len)
+            && write_behind.may_copy();
+        // Only a write to allocated space is certain to find room later.
+        let may_buffer =
+            may_buffer && is_copied && write_behind.may_buffer() && end <= self.file.len();
+        if may_buffer && !state.is_buffering {
+            state.is_buffering = write_behind.add(self);
+        }
+        if may_buffer && state.is_buffering {
+            state.tail.push(parts.concat().into());
+        } else {
+            self.write_out(state, u64::MAX, failure)?;
+            self.file.write_at(offset, parts)?;
+            match is_copied {
+                true => state.tail.push_written(parts.concat().into()),
+                false => state.tail.restart(end),
+            }
+        }
+        state.dirty = dirty;
+        let full_blocks = offset - offset % BLOCK_BYTES..end - end % BLOCK_BYTES;
+        if is_copied && !full_blocks.is_empty() {
+            self.write_out(state, full_blocks.end, failure)?;
+            if write_behind.queue_writeback(&self.file, full_blocks) {
+                shared.journal.wake_checkpointer();
+            }
+        }
+        state.trim();
+        Ok(())
+    }
+
+    /// Implements [`DiskFile::read_at_least`].
+    fn read(
+        &self,
+        offset: u64,
+        len_min: usize,
+        mut len: usize,
+        failure: &Failure,
+    ) -> io::Result<Bytes> {
+        let range = offset..offset.saturating_add(len as u64);
+        let mut state = self.state.lock();
+        let written = usize::try_from(state.tail.written_end(&range) - offset).unwrap_or(len);
+        if written < len {
+            match state.tail.prefix(&range) {
+                Some(bytes) if bytes.len() >= len_min => return Ok(bytes),
+                _ if written >= len_min => len = written,
+                _ => self.write_out(&mut state, u64::MAX, failure)?,
+            }
+        }
+        drop(state);
+        self.file.read(offset, len)
+    }
+}
+
+/// An open file. It keeps the path that it was opened with, so it must be reopened after a rename.
+#[derive(Debug)]
+pub(super) struct JournaledFile {
+    pub(super) inner: Arc<dyn DiskFile>,
+    /// `None` if the file is always synced in place.
+    pub(super) unsynced: Option<Unsynced>,
+    pub(super) shared: Arc<Shared>,
+}
+
+impl JournaledFile {
+    fn write(&self, offset: u64, parts: &[&[u8]], may_buffer: bool) -> io::Result<()> {
+        match &self.unsynced {
+            Some(Unsynced(file)) => file.write(offset, parts, may_buffer, &self.shared),
+            None => self.inner.write_at(offset, parts),
+        }
+    }
+}
+
+impl DiskFile for JournaledFile {
+    fn len(&self) -> u64 {
+        self.inner.len()
+    }
+
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        self.inner.allocate(len)
+    }
+
+    fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.write(offset, parts, false)
+    }
+
+    fn write_behind(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.write(offset, parts, true)
+    }
+
+    fn flush_writes(&self) -> io::Result<()> {
+        self.unsynced.as_ref().map_or(Ok(()), |file| file.0.flush(&self.shared.failure))
+    }
+
+    fn fill(&self, offset: u64, bytes: u64) {
+        self.inner.fill(offset, bytes);
+    }
+
+    fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
+        self.read_at_least(offset, len, len)
+    }
+
+    fn read_at_least(&self, offset: u64, len_min: usize, len_max: usize) -> io::Result<Bytes> {
+        match &self.unsynced {
+            Some(Unsynced(file)) => file.read(offset, len_min, len_max, &self.shared.failure),
+            None => self.inner.read(offset, len_max),
+        }
+    }
+
+    fn written_from(&self, offset: u64) -> io::Result<Option<u64>> {
+        self.flush_writes()?;
+        self.inner.written_from(offset)
+    }
+
+    fn lease(&self) -> Option<InUse> {
+        self.inner.lease()
+    }
+
+    fn start_sync(&self, offset: u64, bytes: u64) {
+        self.inner.start_sync(offset, bytes);
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let pending = self.unsynced.as_ref().map(|file| file.0.begin_sync(false));
+        let outcome =
+            self.flush_writes().and_then(|()| self.shared.failure.record(self.inner.sync()));
+        if let Some(pending) = pending {
+            pending.finish(outcome.is_ok());
+        }
+        outcome
+    }
+
+    fn file_system(&self) -> Option<u64> {
+        self.inner.file_system()
+    }
+
+    fn unsynced(&self) -> Option<&Unsynced> {
+        self.unsynced.as_ref()
+    }
+}

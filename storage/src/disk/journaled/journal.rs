@@ -1,0 +1,291 @@
+//! The journal's two halves: appending records to one, and reusing the other.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use super::failure::Failure;
+use super::file::TrackedFile;
+use super::record::{self, FIRST_RECORD, HalfId, Piece};
+use super::{FILE_NAMES, paths_below};
+use crate::disk::group_commit::GroupCommit;
+use crate::disk::{Disk, DiskFile};
+use crate::error::{IoContext, StorageError};
+
+/// A half grows in steps of this size.
+pub(super) const STEP_BYTES: u64 = 1 << 20;
+
+/// Bytes to journal for a file.
+#[derive(Debug)]
+pub(super) struct Append {
+    pub(super) file: Arc<TrackedFile>,
+    pub(super) offset: u64,
+    pub(super) bytes: Bytes,
+}
+
+/// Syncs the files of a half in place.
+pub(super) type Checkpoint<'a> = &'a dyn Fn(&[Arc<TrackedFile>]) -> io::Result<()>;
+
+/// The files that a half covers, by path. The half may hold the only durable copy of some of their
+/// bytes. Keys are strings because `Path` comparison is slow.
+///
+/// The handle used for writing is kept until the file is removed, because the kernel remembers a
+/// write error only while the file is open.
+type JournaledFiles = BTreeMap<Arc<OsStr>, Option<Arc<TrackedFile>>>;
+
+#[derive(Debug)]
+pub(super) struct Journal {
+    pub(super) half_bytes: u64,
+    /// Files on other file systems are not journaled.
+    pub(super) file_system: Option<u64>,
+    state: Mutex<State>,
+    /// Signalled when a half fills up or is checkpointed, or writeback is due.
+    changed: Condvar,
+    /// This lock is never held during I/O. Lock order: `state`, then `files`.
+    files: Mutex<[JournaledFiles; 2]>,
+    /// Concurrent appends share a record. Replay relies on at most one record being unsynced.
+    group: GroupCommit<Vec<Append>, bool>,
+    failure: Arc<Failure>,
+}
+
+/// The two halves, and which of them is live (receives new records).
+///
+/// Invariant: a half holds no needed data unless it is live, being checkpointed or waiting for a
+/// checkpoint.
+#[derive(Debug)]
+struct State {
+    halves: [Half; 2],
+    live: usize,
+    is_checkpointing: bool,
+    /// Whether a thread waits for the running checkpoint.
+    is_awaited: bool,
+}
+
+impl State {
+    fn live_half(&mut self) -> &mut Half {
+        &mut self.halves[self.live]
+    }
+
+    fn needs_checkpoint(&self) -> bool {
+        !self.is_checkpointing && !self.halves[1 - self.live].is_empty()
+    }
+}
+
+#[derive(Debug)]
+struct Half {
+    file: Arc<dyn DiskFile>,
+    id: HalfId,
+    /// Sequence number and position of the next record.
+    sequence: u64,
+    position: u64,
+}
+
+impl Half {
+    /// Durably empties `file` and starts a new generation in it.
+    fn begin(file: Arc<dyn DiskFile>, generation: u64) -> io::Result<Self> {
+        let id = HalfId::new(generation);
+        record::begin(&*file, id)?;
+        Ok(Self { file, id, sequence: 0, position: FIRST_RECORD as u64 })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.position == FIRST_RECORD as u64
+    }
+}
+
+impl Journal {
+    /// Empties or creates both halves. They must have been replayed up to `generation`.
+    pub(super) fn begin(
+        disk: &dyn Disk,
+        root: &Path,
+        generation: u64,
+        half_bytes: u64,
+        failure: Arc<Failure>,
+    ) -> Result<Self, StorageError> {
+        let begin = |name: &str, generation: u64| {
+            let path = root.join(name);
+            let file = if disk.exists(&path) {
+                disk.open(&path, 0).io_context("open", &path)?
+            } else {
+                disk.create(&path, 0).io_context("create", &path)?
+            };
+            Half::begin(file, generation).io_context("write", &path)
+        };
+        let [a, b] = FILE_NAMES;
+        let halves = [begin(a, generation + 1)?, begin(b, generation + 2)?];
+        disk.sync_dir(root).io_context("sync directory", root)?;
+        Ok(Self {
+            half_bytes,
+            file_system: halves[0].file.file_system(),
+            state: Mutex::new(State {
+                halves,
+                live: 0,
+                is_checkpointing: false,
+                is_awaited: false,
+            }),
+            changed: Condvar::new(),
+            files: Mutex::default(),
+            group: GroupCommit::default(),
+            failure,
+        })
+    }
+
+    /// Makes `appends` durable. Returns false if they do not fit or cannot be written.
+    pub(super) fn commit(
+        &self,
+        appends: Vec<Append>,
+        checkpoint: Checkpoint<'_>,
+    ) -> io::Result<bool> {
+        self.group.run(appends, |group| self.commit_group(&group, checkpoint))
+    }
+
+    /// Not inlined, so that a profile shows the work that only one thread can do.
+    #[inline(never)]
+    fn commit_group(&self, group: &[Vec<Append>], checkpoint: Checkpoint<'_>) -> io::Result<bool> {
+        let appends = group.iter().flatten();
+        let pieces: Vec<_> = appends
+            .clone()
+            .map(|it| Piece {
+                path: Path::new(&*it.file.path),
+                offset: it.offset,
+                bytes: &it.bytes,
+            })
+            .collect();
+        let bytes = record::encoded_len(&pieces);
+        let mut state = self.state.lock();
+        self.failure.check()?;
+        while state.live_half().position + bytes > self.half_bytes {
+            if state.live_half().is_empty() {
+                return Ok(false);
+            }
+            if state.is_checkpointing || state.needs_checkpoint() {
+                self.checkpoint_inactive_half(&mut state, checkpoint)?;
+            } else {
+                state.live = 1 - state.live;
+                self.changed.notify_all();
+            }
+        }
+        let live = state.live;
+        let half = state.live_half();
+        let end = half.position + bytes;
+        let grown = end.next_multiple_of(STEP_BYTES).min(self.half_bytes).max(end);
+        if half.file.len() < end {
+            if half.file.allocate(grown).is_err() {
+                return Ok(false);
+            }
+            // Later records are cheaper to sync in blocks that were already written.
+            half.file.fill(end, grown - end);
+        }
+        let generation = half.id.generation;
+        let new_files = appends
+            .filter(|it| it.file.registered_in.swap(generation, Ordering::Relaxed) != generation)
+            .map(|it| (Arc::clone(&it.file.path), Some(Arc::clone(&it.file))));
+        self.files.lock()[live].extend(new_files);
+        if record::write(&*half.file, half.position, half.id.salt, half.sequence, &pieces).is_err()
+        {
+            // The next record overwrites any partial write.
+            return Ok(false);
+        }
+        self.failure.record(half.file.sync())?;
+        half.position = end;
+        half.sequence += 1;
+        Ok(true)
+    }
+
+    pub(super) fn wake_checkpointer(&self) {
+        self.changed.notify_all();
+    }
+
+    /// Waits for a full half or a wake-up. Returns false if `timeout` passed without either.
+    pub(super) fn wait_for_work(&self, timeout: Duration) -> bool {
+        let mut state = self.state.lock();
+        state.needs_checkpoint() || !self.changed.wait_for(&mut state, timeout).timed_out()
+    }
+
+    /// Pauses the running checkpoint, which has written `done` of `total` files. It must be
+    /// complete when the live half is half full, and must not keep another thread waiting.
+    pub(super) fn pause_checkpoint(&self, done: usize, total: usize, pause: Duration) {
+        let mut state = self.state.lock();
+        let allowed = self.half_bytes / 2 * done as u64 / total as u64;
+        if !state.is_awaited && state.live_half().position <= allowed {
+            self.changed.wait_for(&mut state, pause);
+        }
+    }
+
+    pub(super) fn checkpoint_if_full(&self, checkpoint: Checkpoint<'_>) -> io::Result<()> {
+        let mut state = self.state.lock();
+        match state.needs_checkpoint() {
+            true => self.checkpoint_inactive_half(&mut state, checkpoint),
+            false => self.failure.check(),
+        }
+    }
+
+    pub(super) fn checkpoint_all(&self, checkpoint: Checkpoint<'_>) -> io::Result<()> {
+        let mut state = self.state.lock();
+        self.checkpoint_inactive_half(&mut state, checkpoint)?;
+        if state.live_half().is_empty() {
+            return Ok(());
+        }
+        state.live = 1 - state.live;
+        self.checkpoint_inactive_half(&mut state, checkpoint)
+    }
+
+    /// Checkpoints the inactive half, or waits for the thread that is already doing so.
+    fn checkpoint_inactive_half(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        checkpoint: Checkpoint<'_>,
+    ) -> io::Result<()> {
+        while state.is_checkpointing {
+            state.is_awaited = true;
+            self.changed.wait(state);
+        }
+        self.failure.check()?;
+        let other = 1 - state.live;
+        if state.halves[other].is_empty() {
+            return Ok(());
+        }
+        (state.is_checkpointing, state.is_awaited) = (true, false);
+        // Higher than both halves' generations, so that replay applies newer bytes last.
+        let generation = state.live_half().id.generation + 1;
+        let file = Arc::clone(&state.halves[other].file);
+        let new_half = MutexGuard::unlocked(state, || {
+            // Removed files need no sync.
+            let files: Vec<_> = self.files.lock()[other].values().flatten().cloned().collect();
+            checkpoint(&files)?;
+            self.failure.check()?;
+            let half = self.failure.record(Half::begin(file, generation))?;
+            // No files are added until the half is live again.
+            self.files.lock()[other].clear();
+            io::Result::Ok(half)
+        });
+        state.is_checkpointing = false;
+        self.changed.notify_all();
+        state.halves[other] = new_half?;
+        Ok(())
+    }
+
+    /// Whether a half refers to `path` or a path below it.
+    pub(super) fn covers(&self, path: &Path) -> bool {
+        self.files.lock().iter().any(|files| paths_below(files, path).next().is_some())
+    }
+
+    /// Drops the handles of a removed file or directory tree, so that its space is freed. The paths
+    /// stay registered until the half is checkpointed.
+    pub(super) fn release_handles(&self, path: &Path) {
+        // Closing a removed file is slow, so that happens after the lock is released.
+        let mut released = Vec::new();
+        for files in &mut *self.files.lock() {
+            let names: Vec<_> =
+                paths_below(files, path).map(|(name, _)| Arc::clone(name)).collect();
+            released.extend(names.into_iter().map(|name| files.insert(name, None)));
+        }
+    }
+}

@@ -8,13 +8,15 @@
 //! This file has the entry points for drivers (the worker, the simulator, tests). In `core/`,
 //! `propose.rs` accepts proposals, `conditions.rs` checks their conditions, `ready.rs` handles
 //! raft's `Ready`, `reads.rs` confirms leadership, `quiesce.rs` puts idle groups to sleep,
-//! `discard.rs` drops old segments, `transactions.rs` derives the stable offset, and `open.rs`
-//! creates and recovers a replica.
+//! `discard.rs` drops old segments, `transactions.rs` derives the stable offset, `early_acks.rs`
+//! acknowledges unsynced entries, `redundant_messages.rs` saves messages, and `open.rs` creates and
+//! recovers a replica.
 
 mod conditions;
 #[cfg(test)]
 mod conditions_tests;
 mod discard;
+mod early_acks;
 #[cfg(test)]
 mod forged_message_tests;
 #[cfg(test)]
@@ -38,6 +40,7 @@ mod ready;
 mod ready_tests;
 mod rebuild;
 mod recovery;
+mod redundant_messages;
 #[cfg(test)]
 mod reopen_tests;
 mod state;
@@ -92,7 +95,7 @@ use super::convert;
 use super::envelope;
 use super::files::checkpoint::ReplicaFiles;
 use super::partition_reader::PartitionReader;
-use super::raft_log::{RaftLog, decode_snapshot};
+use super::raft_log::{LogTail, RaftLog, decode_snapshot};
 use super::state::aborted_index::AbortedIndex;
 use crate::error::BrokerError;
 
@@ -231,8 +234,6 @@ pub struct Core {
     durable_term: u64,
     /// The hard state last submitted to the journal.
     saved_hard_state: HardState,
-    /// End offsets of appended entries above `committed`, by index.
-    end_offsets: VecDeque<(u64, u64)>,
     committed: u64,
     high_watermark: u64,
     /// The log end offset after the last proposal with `acks` of `leader` or `quorum`.
@@ -252,6 +253,8 @@ pub struct Core {
     /// The last two samples of the commit index, one election timeout apart. A follower that has
     /// reached the older one is in sync.
     commit_samples: [u64; 2],
+    /// On the leader: its last index when heartbeats were last due in this term.
+    last_index_at_heartbeat: Option<u64>,
     ticks: u64,
     elections: u64,
     /// `state` is newer than the `replica` file.
@@ -303,6 +306,7 @@ impl Core {
         }
         if !self.must_not_campaign() {
             self.raw.tick();
+            self.drop_redundant_heartbeats();
             self.campaign_early();
         }
         self.advance(effects);
@@ -429,8 +433,12 @@ impl Core {
             index: last.map_or(message.index, |entry| entry.index),
             entry_term: last.map_or(message.log_term, |entry| entry.term),
         };
+        let is_commit_notice = self.is_commit_notice(&message);
         if let Err(error) = self.raw.step(message) {
             return Err(error.to_string());
+        }
+        if is_commit_notice {
+            self.drop_repeated_acknowledgement();
         }
         if appends && wants_appended {
             self.wants_appended = Some(request);
@@ -507,16 +515,6 @@ impl Core {
             return Err("the snapshot's compacted segments do not end at its index".into());
         }
         Ok(())
-    }
-
-    /// Records that a follower has appended entries, which it may not have fsynced yet.
-    pub(crate) fn peer_appended(&mut self, ack: &AppendedAck, effects: &mut Effects) {
-        let in_term = self.is_leader() && ack.term == self.raw.raft.term;
-        if in_term && ack.index <= self.log.last_index() {
-            let known = self.appended.entry(ack.from_replica).or_insert(0);
-            *known = (*known).max(ack.index);
-            self.acknowledge_quorum(effects);
-        }
     }
 
     /// Notifies the core that everything up to the [`PersistRequest`] with this number is durable.
@@ -656,6 +654,7 @@ impl Core {
                 self.elections += 1;
             }
             self.appended.clear();
+            self.last_index_at_heartbeat = None;
             // No follower has responded to a new leader yet, so all start out as in sync.
             self.commit_samples = [0; 2];
             self.timeout_ticks =
@@ -664,34 +663,15 @@ impl Core {
         self.raw.raft.set_randomized_election_timeout(self.timeout_ticks);
     }
 
-    /// Acknowledges the `acks=quorum` batches that a majority has appended.
-    fn acknowledge_quorum(&mut self, effects: &mut Effects) {
-        if !self.is_leader() || !self.waiters.has_quorum_waiters() {
-            return;
-        }
-        let own = self.replica;
-        let last_index = self.log.last_index();
-        let prs = self.raw.raft.prs();
-        let appended = &self.appended;
-        let quorum_index = |voters: &[u64]| {
-            let mut indexes: Vec<u64> = voters
-                .iter()
-                .map(|id| {
-                    if *id == own {
-                        return last_index;
-                    }
-                    let synced = prs.get(*id).map_or(0, |progress| progress.matched);
-                    synced.max(appended.get(id).copied().unwrap_or(0))
-                })
-                .collect();
-            indexes.sort_unstable_by(|a, b| b.cmp(a));
-            indexes.get(indexes.len() / 2).copied().unwrap_or(u64::MAX)
-        };
-        let members = &self.raw.store().members;
-        // A joint configuration needs a majority of both halves. An empty outgoing half yields
-        // `u64::MAX`.
-        let index = quorum_index(&members.voters).min(quorum_index(&members.voters_outgoing));
-        self.waiters.acknowledge_quorum(index, effects);
+    /// Removes entries from the log, and updates raft's view of it even if that fails halfway.
+    fn shorten_log<T>(&mut self, shorten: impl FnOnce(&mut Log) -> T) -> T {
+        let outcome = shorten(&mut self.log);
+        self.raw.mut_store().tail.truncated(&self.log);
+        outcome
+    }
+
+    fn tail(&self) -> &LogTail {
+        &self.raw.store().tail
     }
 
     // Accessors for drivers and tests.
@@ -759,6 +739,7 @@ impl Core {
         self.raw.raft.raft_log.applied.min(self.log.durable_index())
     }
 
+    /// Returns the log for changes that neither add nor remove entries.
     pub(crate) fn log_mut(&mut self) -> &mut Log {
         &mut self.log
     }

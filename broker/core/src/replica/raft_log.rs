@@ -1,6 +1,8 @@
 //! Implements the raft crate's `Storage` trait over the segment log. It only reads; the core does
 //! the appending.
 
+mod tail;
+
 use std::cell::RefCell;
 
 use bytes::Bytes;
@@ -10,6 +12,7 @@ use prost::Message;
 use raft::eraftpb::{self, ConfState, Entry, Snapshot};
 use raft::{GetEntriesContext, RaftState};
 
+pub(crate) use self::tail::LogTail;
 use super::convert;
 use super::envelope::{EntryKind, to_raft_entry};
 
@@ -19,6 +22,7 @@ const FETCH_BYTES_MAX: u64 = 8 << 20;
 /// Raft's read-only view of a replica's storage. The core keeps its fields up to date.
 pub(crate) struct RaftLog {
     pub(crate) reader: LogReader,
+    pub(crate) tail: LogTail,
     pub(crate) compacted: CompactedReader,
     pub(crate) members: ConfState,
     /// The hard state at startup, used only by `initial_state`.
@@ -67,14 +71,17 @@ impl raft::Storage for RaftLog {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        if low == 1 && context.can_async() {
+        let is_sent = context.can_async();
+        if !is_sent && let Some(placeholders) = self.tail.batch_placeholders(low..high) {
+            return Ok(placeholders);
+        }
+        if low == 1 && is_sent {
             // A new replica needs a snapshot to learn the membership: see `checkpoint_to_send`.
             return Err(raft::Error::Store(raft::StorageError::Compacted));
         }
         let bytes_max = max_size.into().unwrap_or(u64::MAX).min(FETCH_BYTES_MAX);
         // Verify checksums, except for batches that are only being applied. Their payload is not
         // used, and checksumming it again would take a sixteenth of a loaded broker's time.
-        let is_sent = context.can_async();
         let verify = |meta: &EntryMeta| is_sent || meta.kind != EntryKind::Batch as u8;
         match self.reader.entries_verified_if(low, high, bytes_max, verify) {
             Ok(stored) => Ok(stored.iter().map(to_raft_entry).collect()),
@@ -85,14 +92,16 @@ impl raft::Storage for RaftLog {
             // panics elsewhere. An empty result is harmless until the core sees the error.
             Err(error) => {
                 let unavailable = self.record_read_error(&error);
-                if context.can_async() { Err(unavailable) } else { Ok(Vec::new()) }
+                if is_sent { Err(unavailable) } else { Ok(Vec::new()) }
             }
         }
     }
 
     #[inline]
     fn term(&self, index: u64) -> raft::Result<u64> {
-        self.reader.term(index).ok_or_else(|| {
+        let term = self.tail.term(index).or_else(|| self.reader.term(index));
+        debug_assert_eq!(term, self.reader.term(index));
+        term.ok_or_else(|| {
             let reason = if index + 1 < self.reader.first_index() {
                 raft::StorageError::Compacted
             } else {
@@ -104,12 +113,14 @@ impl raft::Storage for RaftLog {
 
     #[inline]
     fn first_index(&self) -> raft::Result<u64> {
-        Ok(self.reader.first_index())
+        debug_assert_eq!(self.tail.first_index(), self.reader.first_index());
+        Ok(self.tail.first_index())
     }
 
     #[inline]
     fn last_index(&self) -> raft::Result<u64> {
-        Ok(self.reader.last_index())
+        debug_assert_eq!(self.tail.last_index(), self.reader.last_index());
+        Ok(self.tail.last_index())
     }
 
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {

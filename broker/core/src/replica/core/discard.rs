@@ -247,7 +247,7 @@ impl Core {
             self.raw.mut_store().snapshot = checkpoint;
             effects.discarded.push(DiscardedSegments {
                 files: self.files.clone(),
-                dropped: self.log.drop_before(&start),
+                dropped: self.shorten_log(|log| log.drop_before(&start)),
                 first_index: start.first_index(),
             });
         }

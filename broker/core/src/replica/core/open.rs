@@ -24,12 +24,12 @@ use super::reads::Reads;
 use super::state::PartitionState;
 use super::transactions::EndingTransactions;
 use super::{
-    COMMITTED_BYTES_MAX, Core, MESSAGE_BYTES_MAX, MESSAGES_IN_FLIGHT_MAX, StateMachine,
-    UNCOMMITTED_BYTES_MAX, Waiters, rebuild,
+    COMMITTED_BYTES_MAX, Core, MESSAGE_BYTES_MAX, MESSAGES_IN_FLIGHT_MAX, StateMachine, Waiters,
+    rebuild,
 };
 use crate::replica::convert;
 use crate::replica::files::checkpoint::ReplicaFiles;
-use crate::replica::raft_log::RaftLog;
+use crate::replica::raft_log::{LogTail, RaftLog};
 use crate::replica::state::aborted_index::AbortedIndex;
 
 /// A new group starts with its log truncated at this nonzero index, so that a replica that joins
@@ -240,6 +240,7 @@ impl Core {
             raft_config(config.heartbeat_ticks, config.election_ticks, &state, applied);
         let raft_log = RaftLog {
             reader: log.reader(),
+            tail: LogTail::new(&log),
             compacted: compacted.reader(),
             members: convert::members_from_wire(&members),
             hard_state,
@@ -273,7 +274,6 @@ impl Core {
             unpersisted: VecDeque::new(),
             durable_term: hard_state.term,
             saved_hard_state: hard_state,
-            end_offsets: VecDeque::new(),
             committed: commit,
             high_watermark,
             acknowledged_end_offset: 0,
@@ -285,6 +285,7 @@ impl Core {
             timeout_ticks: election_ticks,
             early_campaign_ticks: 0,
             commit_samples: [0; 2],
+            last_index_at_heartbeat: None,
             ticks: 0,
             elections: 0,
             state_unsaved: false,
@@ -397,7 +398,8 @@ fn raft_config(
         max_inflight_msgs: MESSAGES_IN_FLIGHT_MAX,
         check_quorum: true,
         pre_vote: true,
-        max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
+        // The core enforces this limit, because raft does not see the size of applied batches.
+        max_uncommitted_size: raft::NO_LIMIT,
         max_committed_size_per_ready: COMMITTED_BYTES_MAX,
         ..raft::Config::default()
     }

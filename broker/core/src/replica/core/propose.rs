@@ -30,7 +30,12 @@ use crate::time::JUMP_MS_MIN;
 impl Core {
     /// Proposes entries in order. Each gets a response once it reaches the requested durability.
     /// `now_ms` is the wall-clock time.
-    pub(crate) fn propose(&mut self, proposals: Vec<Proposal>, now_ms: i64, effects: &mut Effects) {
+    pub(crate) fn propose(
+        &mut self,
+        proposals: impl IntoIterator<Item = Proposal>,
+        now_ms: i64,
+        effects: &mut Effects,
+    ) {
         if let Some(admission_error) = self.admission_error() {
             for proposal in proposals {
                 effects.responses.push((proposal.token, Err(admission_error())));
@@ -39,27 +44,30 @@ impl Core {
         }
         self.wake(effects);
         debug_assert_eq!(self.raw.raft.raft_log.last_index(), self.log.last_index());
+        let mut proposals = proposals.into_iter().peekable();
+        let (count, _) = proposals.size_hint();
         let mut draft = Draft {
-            entries: Vec::with_capacity(proposals.len()),
-            waiters: Vec::with_capacity(proposals.len()),
+            entries: Vec::with_capacity(count),
+            waiters: Vec::with_capacity(count),
             errors: Vec::new(),
-            next_index: self.log.last_index() + 1,
+            next_index: self.tail().last_index() + 1,
             next_offset: self.log.next_offset(),
             append_time_ms: now_ms.max(self.derived.append_time_ms),
             now_ms,
             bytes: 0,
             has_ordinary_batches: false,
+            has_later_proposals: false,
         };
         // Each draft must fit in one segment, so that its space can be reserved before raft accepts
         // it. A batch above this size starts a draft, because it may need a segment of its own.
         let draft_bytes_max = self.log.segment_bytes() / 2;
-        let mut proposals = proposals.into_iter();
         while let Some(proposal) = proposals.next() {
             let token = proposal.token;
+            draft.has_later_proposals = proposals.peek().is_some();
             if let Err(error) = self.draft(proposal, &mut draft, effects) {
                 effects.responses.push((token, Err(error)));
             }
-            let next_bytes = proposals.as_slice().first().map_or(0, |next| next.body.batch_bytes());
+            let next_bytes = proposals.peek().map_or(0, |next| next.body.batch_bytes());
             if draft.bytes >= draft_bytes_max || next_bytes >= draft_bytes_max {
                 let full = draft.split();
                 if let Err(rejection) = self.propose_draft(full, effects) {
@@ -169,7 +177,7 @@ impl Core {
                     return Err(BrokerError::DiskFull);
                 }
                 // Check before staging: a claim that is not drafted must not fence anything.
-                let uncommitted = self.raw.raft.uncommitted_size() as u64;
+                let uncommitted = self.tail().unapplied_bytes();
                 draft.check_uncommitted_limit(name.len() as u64, uncommitted)?;
                 self.derived.fences.stage(name.clone(), draft.next_index);
                 draft.has_ordinary_batches = true;
@@ -213,8 +221,7 @@ impl Core {
                 (EntryKind::Members, change.encode_to_vec().into(), Acks::QuorumFsync)
             }
         };
-        draft
-            .check_uncommitted_limit(data.len() as u64, self.raw.raft.uncommitted_size() as u64)?;
+        draft.check_uncommitted_limit(data.len() as u64, self.tail().unapplied_bytes())?;
         draft.push(kind, data, 0);
         draft.waiters.push(Waiter {
             token,
@@ -246,7 +253,7 @@ impl Core {
         if !self.reserve.is_intact() && !may_draw() {
             return Err(BrokerError::DiskFull);
         }
-        let uncommitted = self.raw.raft.uncommitted_size() as u64;
+        let uncommitted = self.tail().unapplied_bytes();
         draft.check_uncommitted_limit(batch.len() as u64, uncommitted)?;
         let is_too_far_ahead = uncommitted + draft.bytes > EARLY_ACK_BYTES_MAX;
         let acks = if is_too_far_ahead { Acks::QuorumFsync } else { acks };
@@ -257,7 +264,9 @@ impl Core {
             true => stamp_append_time(&batch, header, append_time_ms),
             false => batch,
         };
-        self.stage(header, draft);
+        if draft.has_later_proposals {
+            self.stage(header, draft);
+        }
         draft.has_ordinary_batches |= !conditions.may_use_reserve;
         draft.push(EntryKind::Batch, batch, header.offset_span());
         let waiter = Waiter {
@@ -303,7 +312,7 @@ impl Core {
                 return Ok(());
             }
         };
-        let uncommitted = self.raw.raft.uncommitted_size() as u64;
+        let uncommitted = self.tail().unapplied_bytes();
         draft.check_uncommitted_limit(MARKER_ENTRY_BYTES_MAX, uncommitted)?;
         let at = draft.next_position(self.raw.raft.term);
         let entry = self.derived.transactions.stage_marker(marker, at);
@@ -492,11 +501,8 @@ impl Core {
             "raft must assign the drafted indexes"
         );
         let acknowledges_early = draft.waiters.iter().any(|it| it.acks != Acks::QuorumFsync);
-        let (at_append, later): (Vec<_>, Vec<_>) = draft
-            .waiters
-            .into_iter()
-            .partition(|waiter| waiter.acks == Acks::Leader && !waiter.awaits_apply);
-        for waiter in later {
+        let mut at_append = draft.waiters;
+        for waiter in at_append.extract_if(.., |it| it.acks != Acks::Leader || it.awaits_apply) {
             self.waiters.insert(waiter);
         }
         self.advance(effects);
@@ -558,6 +564,8 @@ struct Draft {
     bytes: u64,
     /// Whether it has a batch or claim that must not use the disk reserve.
     has_ordinary_batches: bool,
+    /// Whether proposals follow the current one. Only their checks need it to be staged.
+    has_later_proposals: bool,
 }
 
 impl Draft {

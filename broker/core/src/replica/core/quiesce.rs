@@ -154,7 +154,7 @@ impl Core {
         }
         let raft = &self.raw.raft;
         let fingerprint =
-            (raft.state, raft.term, raft.leader_id, self.log.last_index(), self.committed);
+            (raft.state, raft.term, raft.leader_id, self.tail().last_index(), self.committed);
         let before = std::mem::replace(&mut self.quiescence.fingerprint, fingerprint);
         let idle = &mut self.quiescence.idle_ticks;
         *idle = if fingerprint == before { idle.saturating_add(1) } else { 0 };

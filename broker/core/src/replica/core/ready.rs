@@ -15,8 +15,8 @@ use raft::{Ready, SnapshotStatus};
 use super::state::PartitionState;
 use super::transactions::EndingTransactions;
 use super::{
-    AppendedAck, ClaimedFence, Core, CoreResponse, Effects, OutboundMessage, PersistRequest,
-    Quarantine, UnpersistedReady, rebuild,
+    ClaimedFence, Core, CoreResponse, Effects, OutboundMessage, PersistRequest, Quarantine,
+    UnpersistedReady, rebuild,
 };
 use crate::replica::envelope::{self, EntryKind, ParsedEntry};
 use crate::replica::raft_log::decode_snapshot;
@@ -59,6 +59,8 @@ impl Core {
             }
             self.check_read_errors();
             self.advance_high_watermark(effects);
+            let applied = self.raw.raft.raft_log.applied;
+            self.raw.mut_store().tail.forget_through(applied);
             self.respond_to_reads(effects);
             if !self.start_read_round() {
                 return;
@@ -94,10 +96,9 @@ impl Core {
         }
         let number = ready.number();
         let must_sync = ready.must_sync();
-        let (heartbeat_responses, mut messages): (Vec<Message>, Vec<Message>) = ready
-            .take_persisted_messages()
-            .into_iter()
-            .partition(|message| message.get_msg_type() == MessageType::MsgHeartbeatResponse);
+        let mut messages = ready.take_persisted_messages();
+        let heartbeat_responses =
+            messages.extract_if(.., |it| it.get_msg_type() == MessageType::MsgHeartbeatResponse);
         // A heartbeat response promises nothing about the log, and delaying it for a slow disk
         // would cost a healthy leader its quorum. The response may be sent before its term is
         // durable, because it is not a vote. It shows only that this replica followed the leader at
@@ -173,7 +174,7 @@ impl Core {
 
     pub(super) fn send(
         &mut self,
-        messages: Vec<Message>,
+        messages: impl IntoIterator<Item = Message>,
         wants_appended: bool,
         effects: &mut Effects,
     ) {
@@ -197,7 +198,7 @@ impl Core {
     /// Appends entries in order, first truncating any that they replace.
     fn append(&mut self, entries: &[Entry], effects: &mut Effects) -> Result<(), StorageError> {
         let first = entries[0].index;
-        if first <= self.log.last_index() {
+        if first <= self.tail().last_index() {
             self.truncate(first)?;
         }
         for entry in entries {
@@ -223,7 +224,7 @@ impl Core {
             {
                 effects.checkpoints.extend(self.partition_checkpoint());
             }
-            self.append_one(entry, &parsed)?;
+            self.append_one(entry, &parsed, base_offset)?;
             effects.appended_bytes += entry.data.len() as u64;
             effects.appended_entries += 1;
         }
@@ -316,12 +317,17 @@ impl Core {
         }
     }
 
-    fn append_one(&mut self, entry: &Entry, parsed: &ParsedEntry) -> Result<(), StorageError> {
-        let base_offset = match parsed.header {
+    fn append_one(
+        &mut self,
+        entry: &Entry,
+        parsed: &ParsedEntry,
+        base_offset: u64,
+    ) -> Result<(), StorageError> {
+        match parsed.header {
             Some(_) => {
                 // The stamp (base offset and leader epoch) is not covered by the batch's checksum,
                 // so the rest of the payload is written unchanged.
-                let stamp = envelope::stamp(&entry.data, self.log.next_offset(), entry.term);
+                let stamp = envelope::stamp(&entry.data, base_offset, entry.term);
                 let parts: [&[u8]; 2] = [&stamp, &entry.data[stamp.len()..]];
                 // Derive the frame's checksum from the batch's, which was verified on arrival. This
                 // avoids reading the records again, and detects a bit flip in memory since that
@@ -332,7 +338,7 @@ impl Core {
                 })?
             }
             None if is_marker(&parsed.meta) => {
-                let stamp = envelope::stamp(&entry.data, self.log.next_offset(), entry.term);
+                let stamp = envelope::stamp(&entry.data, base_offset, entry.term);
                 let parts: [&[u8]; 2] = [&stamp, &entry.data[stamp.len()..]];
                 self.retry_with_reserve(|core| core.log.append(&parsed.meta, &parts))?
             }
@@ -340,10 +346,9 @@ impl Core {
                 self.retry_with_reserve(|core| core.log.append(&parsed.meta, &[&entry.data]))?
             }
         };
+        self.raw.mut_store().tail.appended(&parsed.meta, base_offset, entry.data.len() as u64);
         let change = self.derived.apply(&parsed.meta, base_offset, &entry.data);
         self.ending.appended(base_offset, change.map_err(|error| error.in_log(self.files.dir()))?);
-        let end = base_offset + u64::from(parsed.meta.offset_span);
-        self.end_offsets.push_back((entry.index, end));
         Ok(())
     }
 
@@ -354,8 +359,7 @@ impl Core {
             "committed entries never change: {from} <= {}",
             self.committed
         );
-        self.retry_with_reserve(|core| core.log.truncate_suffix(from))?;
-        while self.end_offsets.pop_back_if(|(index, _)| *index >= from).is_some() {}
+        self.retry_with_reserve(|core| core.shorten_log(|log| log.truncate_suffix(from)))?;
         self.ending.truncated(self.log.next_offset());
         self.rebuild_derived()
     }
@@ -384,36 +388,15 @@ impl Core {
         Some(self.derived.checkpoint(&self.log.reader(), index, applied))
     }
 
-    /// Acknowledges appended entries before their fsync, if the leader requested it.
-    fn report_appended(&mut self, effects: &mut Effects) {
-        let Some(request) = self.wants_appended.take() else { return };
-        let raft = &self.raw.raft;
-        let has_entry = self.log.reader().term(request.index) == Some(request.entry_term);
-        if raft.term == request.leader_term && raft.leader_id != 0 && has_entry {
-            effects.appended.push(AppendedAck {
-                group_id: self.group,
-                from_replica: self.replica,
-                to_replica: raft.leader_id,
-                term: request.leader_term,
-                index: request.index,
-            });
-        }
-    }
-
     /// Advances the high watermark to raft's commit index. It does not wait for the entries to be
     /// applied, which also requires the local fsync.
     pub(super) fn advance_high_watermark(&mut self, effects: &mut Effects) {
-        let committed = self.raw.raft.raft_log.committed.min(self.log.last_index());
+        let committed = self.raw.raft.raft_log.committed.min(self.tail().last_index());
         if committed <= self.committed {
             return;
         }
-        let mut end = None;
-        while let Some((_, end_offset)) =
-            self.end_offsets.pop_front_if(|(index, _)| *index <= committed)
-        {
-            end = Some(end_offset);
-        }
-        // `end_offsets` lacks entries that were appended before this process started.
+        let end = self.tail().end_offset(committed);
+        // The tail lacks entries that were appended before this process started.
         if let Some(end) = end.or_else(|| self.log.reader().end_offset(committed)) {
             self.high_watermark = self.high_watermark.max(end);
         }
@@ -549,7 +532,7 @@ impl Core {
         if self.log.last_index() >= self.log.first_index() {
             self.log.roll()?;
         }
-        self.log.truncate_prefix(index + 1)?;
+        self.shorten_log(|log| log.truncate_prefix(index + 1))?;
         self.files.remove_checkpoints(|other| other < index)
     }
 
@@ -592,7 +575,7 @@ impl Core {
                 return Ok(None);
             }
         }
-        self.retry_with_reserve(|core| core.log.reset(start))?;
+        self.retry_with_reserve(|core| core.shorten_log(|log| log.reset(start)))?;
         let members = snapshot.get_metadata().get_conf_state();
         self.install_members(&checkpoint, members);
         self.state.log_start_offset = checkpoint.log_start_offset;
@@ -610,7 +593,6 @@ impl Core {
         }
         self.state_unsaved = false;
         self.stored_applied = checkpoint.index;
-        self.end_offsets.clear();
         self.committed = checkpoint.index;
         self.high_watermark = checkpoint.next_offset;
         let store = self.raw.mut_store();

@@ -181,7 +181,7 @@ fn open_transactions_are_limited_even_within_one_call() {
     let mut group = group(1);
     let limit = OPEN_TRANSACTIONS_MAX as u64;
     let opening = |token: u64| Proposal { token, body: batch(token.cast_signed(), 0, 0, 1) };
-    group.call(1, |core, effects| core.propose((0..=limit).map(opening).collect(), 1, effects));
+    group.call(1, |core, effects| core.propose((0..=limit).map(opening), 1, effects));
     let error = group.responses[&limit].as_ref().unwrap_err();
     assert_eq!(TransactionErrorKind::from_error(error), Some(TransactionErrorKind::TooManyOpen));
     assert_eq!(group.core(1).unstable_transactions().len(), OPEN_TRANSACTIONS_MAX);

@@ -50,6 +50,7 @@ pub struct QueueFloors {
 impl Core {
     pub(crate) fn view(&self) -> ReplicaView {
         let is_leader = self.is_leader() && self.quarantined.is_none();
+        let log_end_offset = self.log.next_offset();
         ReplicaView {
             is_leader,
             is_in_service: self.quarantined.is_none(),
@@ -60,9 +61,9 @@ impl Core {
             log_start_offset: self.state.log_start_offset,
             stable_offset: self.stable_offset(),
             high_watermark: self.high_watermark,
-            log_end_offset: self.log.next_offset(),
+            log_end_offset,
             // Another leader may have truncated the log since.
-            acknowledged_end_offset: self.acknowledged_end_offset.min(self.log.next_offset()),
+            acknowledged_end_offset: self.acknowledged_end_offset.min(log_end_offset),
             committed_index: self.committed,
             aborted: self.derived.transactions.aborted_span(),
             markers_end_offset: self.derived.transactions.markers_end_offset(),

@@ -331,14 +331,20 @@ pub trait PeerCalls: Send + Sync + 'static {
     ) -> Result<v1::ResetOffsetsResponse, PeerError>;
 }
 
-/// Raft traffic to other nodes: one bounded queue and one stream per peer.
+/// Returns which of `streams` streams to a peer carries a Raft group's messages.
+#[doc(hidden)]
+pub fn stream_of(group: u64, streams: usize) -> usize {
+    crate::replica::engine::worker_of(group, streams)
+}
+
+/// Raft traffic to other nodes, over streams with bounded queues.
 pub trait PeerStreams: Send + Sync + 'static {
     /// Queues a batch for a node without blocking. If the queue is full or the stream is broken,
     /// drops the batch and returns false; the caller then reports the node as unreachable to its
     /// Raft groups.
     fn send(&self, to: NodeId, batch: internal::PeerBatch) -> bool;
     /// Requests `count` streams to each peer, so that workers need not share one. A Raft group uses
-    /// stream `group % count`, which keeps its messages in order. Called before `set_peers`.
+    /// only its worker's stream, which keeps its messages in order. Called before `set_peers`.
     fn set_streams_per_peer(&self, _count: usize) {}
     /// Sets the peers to keep streams to, by id and internal address. Called whenever they change.
     fn set_peers(&self, peers: Vec<(NodeId, String)>);

@@ -20,6 +20,7 @@ use tower::ServiceExt;
 use tower::util::ServiceFn;
 
 use super::failures::tls_error;
+use super::inline_executor::InlineExecutor;
 use crate::cluster::NodeId;
 use crate::config::{InternalTlsMode, TlsStage};
 use crate::env::Tasks;
@@ -46,6 +47,8 @@ pub(crate) struct Dialer {
     tls: Option<Arc<NodeTls>>,
     stage: TlsStage,
     tasks: Tasks,
+    /// Runs connections instead of `tasks`.
+    executor: Option<InlineExecutor>,
     sockets: HttpConnector<CachingResolver>,
 }
 
@@ -53,7 +56,14 @@ impl Dialer {
     /// Creates a dialer that uses mutual TLS, or plaintext if `tls` is `None` or in mode `accept`.
     pub(crate) fn new(tls: Option<Arc<NodeTls>>, tasks: Tasks) -> Self {
         let stage = tls.as_ref().map_or(TlsStage::Off, |tls| TlsStage::On(tls.mode()));
-        Self { tls, stage, tasks, sockets: CachingResolver::new().connector(CONNECT_TIMEOUT) }
+        let sockets = CachingResolver::new().connector(CONNECT_TIMEOUT);
+        Self { tls, stage, tasks, executor: None, sockets }
+    }
+
+    /// Returns a dialer for one connection, and the new executor that will run it.
+    pub(super) fn with_inline_executor(&self) -> (Self, InlineExecutor) {
+        let executor = InlineExecutor::start(&self.tasks);
+        (Self { executor: Some(executor.clone()), ..self.clone() }, executor)
     }
 
     /// Returns a dialer in another mode. Without a certificate it still dials plaintext.
@@ -141,8 +151,12 @@ impl Dialer {
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {
-        Ok(Endpoint::from_shared(format!("http://{address}"))?
-            .executor(self.tasks.clone())
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+        let endpoint = match &self.executor {
+            Some(executor) => endpoint.executor(executor.clone()),
+            None => endpoint.executor(self.tasks.clone()),
+        };
+        Ok(endpoint
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_adaptive_window(false)

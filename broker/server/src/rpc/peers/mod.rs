@@ -4,8 +4,10 @@
 //! authorized on the node that received them.
 
 mod admin_socket;
+mod batches;
 mod dial;
 pub(super) mod failures;
+mod inline_executor;
 mod node_methods;
 mod nodes;
 mod peer_calls;

@@ -1,52 +1,52 @@
-//! Raft traffic to other nodes: one bounded queue and one stream per peer, reconnected with
-//! backoff.
+//! Raft traffic to other nodes: a bounded queue and a connection for each peer and worker.
+//!
+//! The streams to one peer are established together, and all reconnect if one breaks. The node's
+//! heartbeats on the first therefore do not hide the loss of another.
 //!
 //! A queue exists only while its stream is established. Nothing is buffered for an unreachable
 //! peer, because Raft retransmits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::Stream;
+use futures::future::{select_all, try_join_all};
 use highwater_proto::internal;
 use highwater_proto::internal::exchange_request::Message;
 use highwater_transport::grpc;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
+use super::batches::{batch_bytes, by_stream, split};
 use super::dial::Dialer;
+use super::inline_executor::InlineExecutor;
 use super::probe::ProbeError;
 use crate::cluster::NodeId;
-use crate::cluster::peer::{PeerEvents, PeerStreams};
+use crate::cluster::peer::{PeerEvents, PeerStreams, stream_of};
 use crate::env::Tasks;
 use crate::net::PeerStages;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 
-/// The limit on batches queued for one peer.
+/// The limit on batches queued for one stream.
 const QUEUED_BATCHES_MAX: usize = 1_024;
 
-/// The limit on bytes queued for one peer.
+/// The limit on bytes queued for all streams to one peer.
 const QUEUED_BYTES_MAX: u64 = 64 << 20;
 
-/// The approximate size of the parts that a batch is split into. A Raft message is never split.
-const MESSAGE_BYTES_TARGET: u64 = 4 << 20;
+/// The sender itself writes a batch up to this size to an idle connection. A larger one is encoded
+/// and written on the runtime, while its worker continues.
+const INLINE_BYTES_MAX: u64 = 32 << 10;
 
 /// The initial and maximum reconnect backoff.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// The handshake timeout.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
-
-// A full part plus one maximum-size entry must fit into a gRPC message, with room for overhead.
-const _: () = assert!(
-    MESSAGE_BYTES_TARGET + highwater_proto::batch::LARGE_BATCH_BYTES_MAX as u64 + (1 << 20)
-        <= INTERNAL_MESSAGE_BYTES_MAX as u64
-);
 
 type Events = watch::Receiver<Option<Arc<dyn PeerEvents>>>;
 
@@ -55,11 +55,12 @@ pub(crate) struct GrpcPeerStreams {
     tasks: Tasks,
     dialer: Dialer,
     stages: Arc<PeerStages>,
-    peers: Mutex<HashMap<NodeId, Peer>>,
+    streams_per_peer: AtomicUsize,
+    peers: RwLock<HashMap<NodeId, Peer>>,
     events: watch::Sender<Option<Arc<dyn PeerEvents>>>,
 }
 
-/// One peer: its address, its task and, while connected, its queue.
+/// One peer: its address, its task and, while connected, its queues.
 struct Peer {
     address: String,
     slot: QueueSlot,
@@ -72,20 +73,43 @@ impl Drop for Peer {
     }
 }
 
-/// Holds a peer's queue while its stream is established.
-type QueueSlot = Arc<Mutex<Option<Queue>>>;
+/// Holds a peer's queues while its streams are established.
+type QueueSlot = Arc<RwLock<Option<Arc<[StreamSender]>>>>;
+
+/// The sending side of an established stream.
+struct StreamSender {
+    queue: Queue,
+    executor: InlineExecutor,
+}
+
+impl StreamSender {
+    fn send(&self, batch: internal::PeerBatch) -> bool {
+        if batch_bytes(&batch) <= INLINE_BYTES_MAX {
+            return self.executor.run_inline(|| self.queue.push(batch));
+        }
+        // Stop at the first dropped part, because the receiver would reject the later ones.
+        split(batch).into_iter().all(|part| self.queue.push(part))
+    }
+}
+
+/// A stream whose peer has responded to the handshake.
+struct OpenedStream {
+    sender: StreamSender,
+    hello: internal::PeerHello,
+    inbound: Streaming<internal::ExchangeResponse>,
+}
 
 /// The sending end of a queue.
-#[derive(Clone)]
 struct Queue {
     batches: mpsc::Sender<(u64, internal::PeerBatch)>,
     bytes: Arc<AtomicU64>,
 }
 
 impl Queue {
-    fn new() -> (Self, mpsc::Receiver<(u64, internal::PeerBatch)>) {
+    /// Creates a queue that counts its contents in `bytes`.
+    fn new(bytes: Arc<AtomicU64>) -> (Self, mpsc::Receiver<(u64, internal::PeerBatch)>) {
         let (batches, receiver) = mpsc::channel(QUEUED_BATCHES_MAX);
-        (Self { batches, bytes: Arc::new(AtomicU64::new(0)) }, receiver)
+        (Self { batches, bytes }, receiver)
     }
 
     /// Queues the batch, or returns false if the queue is full or closed.
@@ -111,7 +135,8 @@ impl GrpcPeerStreams {
             tasks,
             stages: Arc::default(),
             dialer,
-            peers: Mutex::new(HashMap::new()),
+            streams_per_peer: AtomicUsize::new(1),
+            peers: RwLock::new(HashMap::new()),
             events: watch::Sender::new(None),
         }
     }
@@ -123,7 +148,7 @@ impl GrpcPeerStreams {
 
     /// Returns the peers at this address.
     pub(super) fn nodes_at(&self, address: &str) -> Vec<NodeId> {
-        let peers = self.peers.lock();
+        let peers = self.peers.read();
         peers.iter().filter(|(_, peer)| peer.address == address).map(|(node, _)| *node).collect()
     }
 
@@ -145,6 +170,7 @@ impl GrpcPeerStreams {
             dialer: self.dialer.clone(),
             stages: self.stages(),
             node,
+            streams: self.streams_per_peer.load(Ordering::Relaxed),
             address: address.clone(),
             slot: Arc::clone(&slot),
             events: self.events.subscribe(),
@@ -156,14 +182,18 @@ impl GrpcPeerStreams {
 
 impl PeerStreams for GrpcPeerStreams {
     fn send(&self, to: NodeId, batch: internal::PeerBatch) -> bool {
-        let queue = self.peers.lock().get(&to).and_then(|peer| peer.slot.lock().clone());
-        let Some(queue) = queue else { return false };
-        // Stop at the first dropped part, because the receiver would reject the later ones.
-        split(batch).into_iter().all(|part| queue.push(part))
+        let senders = self.peers.read().get(&to).and_then(|peer| peer.slot.read().clone());
+        let Some(senders) = senders else { return false };
+        by_stream(batch, |group| stream_of(group, senders.len()))
+            .all(|(stream, part)| senders[stream].send(part))
+    }
+
+    fn set_streams_per_peer(&self, count: usize) {
+        self.streams_per_peer.store(count, Ordering::Relaxed);
     }
 
     fn set_peers(&self, peers: Vec<(NodeId, String)>) {
-        let mut current = self.peers.lock();
+        let mut current = self.peers.write();
         let mut next = HashMap::new();
         for (node, address) in peers {
             let kept = current.remove(&node).filter(|peer| peer.address == address);
@@ -174,16 +204,17 @@ impl PeerStreams for GrpcPeerStreams {
     }
 
     fn close(&self) {
-        self.peers.lock().clear();
+        self.peers.write().clear();
         self.events.send_replace(None);
     }
 }
 
-/// The task that maintains the stream to one peer.
+/// The task that maintains the streams to one peer.
 struct Connection {
     dialer: Dialer,
     stages: Arc<PeerStages>,
     node: NodeId,
+    streams: usize,
     address: String,
     slot: QueueSlot,
     events: Events,
@@ -202,7 +233,7 @@ impl Connection {
         let mut last_error = String::new();
         loop {
             let outcome = self.exchange(events.as_ref(), &mut backoff).await;
-            let was_connected = self.slot.lock().take().is_some();
+            let was_connected = self.slot.write().take().is_some();
             events.unreachable(self.node);
             if was_connected {
                 events.broke(self.node);
@@ -225,8 +256,8 @@ impl Connection {
 
     /// Connects, and records the peer's TLS stage. Fails if either node cannot dial the other:
     /// Raft needs both directions, and one alone would make the peer appear alive.
-    async fn connect(&self) -> Result<Channel, String> {
-        let probed = self.dialer.probe(&self.address, Some(self.node)).await;
+    async fn connect(&self, dialer: &Dialer) -> Result<Channel, String> {
+        let probed = dialer.probe(&self.address, Some(self.node)).await;
         let stage =
             probed.as_ref().map_or_else(ProbeError::stage, |(_, report)| Some(report.stage));
         self.stages.record(self.node, stage);
@@ -236,14 +267,15 @@ impl Connection {
         }
     }
 
-    /// Connects, performs the handshake, and runs the stream until it ends.
-    async fn exchange(
+    /// Opens a stream on a new connection, and exchanges the handshake.
+    async fn open(
         &self,
         events: &dyn PeerEvents,
-        backoff: &mut Duration,
-    ) -> Result<(), String> {
-        let channel = self.connect().await?;
-        let (queue, batches) = Queue::new();
+        queued_bytes: &Arc<AtomicU64>,
+    ) -> Result<OpenedStream, String> {
+        let (dialer, executor) = self.dialer.with_inline_executor();
+        let channel = self.connect(&dialer).await?;
+        let (queue, batches) = Queue::new(Arc::clone(queued_bytes));
         let outbound = outbound(events.own_hello(self.node), batches, Arc::clone(&queue.bytes));
         let handshake = async {
             let inbound = grpc::open(channel, grpc::EXCHANGE, outbound, INTERNAL_MESSAGE_BYTES_MAX);
@@ -256,22 +288,40 @@ impl Connection {
         };
         let result = tokio::time::timeout(HELLO_TIMEOUT, handshake).await;
         let result = result.map_err(|_| "the handshake timed out".to_owned())?;
-        let (hello, mut inbound) = result.map_err(|status| status.message().to_owned())?;
+        let (hello, inbound) = result.map_err(|status| status.message().to_owned())?;
         if hello.node_id != self.node {
             return Err(format!("a different node ({}) responded at this address", hello.node_id));
         }
-        events.hello_answered(&hello).map_err(|error| error.to_string())?;
+        Ok(OpenedStream { sender: StreamSender { queue, executor }, hello, inbound })
+    }
+
+    /// Opens all streams, and runs them until one ends.
+    async fn exchange(
+        &self,
+        events: &dyn PeerEvents,
+        backoff: &mut Duration,
+    ) -> Result<(), String> {
+        let queued_bytes = Arc::default();
+        // One attempt is enough to find out that the peer is down.
+        let first = self.open(events, &queued_bytes).await?;
+        let others =
+            try_join_all((1..self.streams).map(|_| self.open(events, &queued_bytes))).await?;
+        let (mut senders, mut ends) = (Vec::new(), Vec::new());
+        for OpenedStream { sender, hello, inbound } in std::iter::once(first).chain(others) {
+            events.hello_answered(&hello).map_err(|error| error.to_string())?;
+            senders.push(sender);
+            ends.push(Box::pin(wait_for_end(inbound)));
+        }
+        *self.slot.write() = Some(senders.into());
         tracing::info!(node = self.node, address = self.address, "stream to a peer established");
         *backoff = BACKOFF.0;
-        *self.slot.lock() = Some(queue);
-        loop {
-            match inbound.message().await {
-                Ok(Some(_)) => {}
-                Ok(None) => return Ok(()),
-                Err(status) => return Err(status.message().to_owned()),
-            }
-        }
+        select_all(ends).await.0
     }
+}
+
+async fn wait_for_end(mut inbound: Streaming<internal::ExchangeResponse>) -> Result<(), String> {
+    while inbound.message().await.map_err(|status| status.message().to_owned())?.is_some() {}
+    Ok(())
 }
 
 /// Returns the outgoing stream: the hello, then the queued batches.
@@ -296,82 +346,14 @@ fn outbound(
     Box::pin(messages)
 }
 
-/// Estimates the encoded size of a Raft message.
-fn message_bytes(message: &internal::GroupMessage) -> u64 {
-    let inner = message.message.as_ref();
-    let entries: usize = inner.map_or(0, |message| {
-        let snapshot = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.data.len());
-        let entries =
-            message.entries.iter().map(|entry| entry.data.len() + entry.context.len() + 32);
-        entries.sum::<usize>() + message.context.len() + snapshot
-    });
-    64 + entries as u64
-}
-
-fn batch_bytes(batch: &internal::PeerBatch) -> u64 {
-    let small =
-        batch.appended.len() + batch.leaders.len() + batch.quiesces.len() + batch.fences.len();
-    let small = small as u64 * 32;
-    batch.messages.iter().map(message_bytes).sum::<u64>() + small
-}
-
-/// Splits a batch, in order, so that each part fits into one gRPC message.
-fn split(mut batch: internal::PeerBatch) -> Vec<internal::PeerBatch> {
-    if batch_bytes(&batch) <= MESSAGE_BYTES_TARGET {
-        return vec![batch];
-    }
-    let messages = std::mem::take(&mut batch.messages);
-    let mut parts = vec![batch];
-    let mut bytes = 0;
-    for message in messages {
-        let size = message_bytes(&message);
-        if bytes > 0 && bytes + size > MESSAGE_BYTES_TARGET {
-            parts.push(internal::PeerBatch::default());
-            bytes = 0;
-        }
-        bytes += size;
-        if let Some(part) = parts.last_mut() {
-            part.messages.push(message);
-        }
-    }
-    parts
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn message(group_id: u64, bytes: usize) -> internal::GroupMessage {
-        let entry = internal::RaftEntry { data: vec![0; bytes].into(), ..Default::default() };
-        let raft = internal::RaftMessage { entries: vec![entry], ..Default::default() };
-        internal::GroupMessage { group_id, message: Some(raft), wants_appended: false }
-    }
-
-    fn batch(messages: Vec<internal::GroupMessage>) -> internal::PeerBatch {
-        internal::PeerBatch { messages, ..Default::default() }
-    }
-
-    #[test]
-    fn large_batch_is_split_between_messages_in_order() {
-        let mut whole = batch((0..10).map(|group| message(group, 1 << 20)).collect());
-        whole.leaders.push(internal::LeaderStatus { group_id: 1, term: 2 });
-        let parts = split(whole.clone());
-        assert!(parts.len() > 1);
-        assert!(parts.iter().all(|part| batch_bytes(part) <= MESSAGE_BYTES_TARGET + 32));
-        let messages: Vec<_> = parts.iter().flat_map(|part| part.messages.clone()).collect();
-        assert_eq!(messages, whole.messages);
-        assert_eq!(parts[0].leaders, whole.leaders);
-    }
-
-    #[test]
-    fn single_large_message_is_not_split() {
-        let whole = batch(vec![message(1, 5 << 20)]);
-        assert_eq!(split(whole.clone()), vec![whole]);
-    }
+    use crate::rpc::peers::batches::tests::{batch, message};
 
     #[tokio::test]
     async fn full_queue_rejects_batches_until_drained() {
-        let (queue, batches) = Queue::new();
+        let (queue, batches) = Queue::new(Arc::default());
         let mut pushed = 0_u64;
         while queue.push(batch(vec![message(1, 4 << 20)])) {
             pushed += 1;
@@ -388,7 +370,7 @@ mod tests {
 
     #[test]
     fn many_small_batches_are_bounded_by_number() {
-        let (queue, _batches) = Queue::new();
+        let (queue, _batches) = Queue::new(Arc::default());
         let taken = (0..2 * QUEUED_BATCHES_MAX).filter(|_| queue.push(batch(Vec::new()))).count();
         assert_eq!(taken, QUEUED_BATCHES_MAX);
     }

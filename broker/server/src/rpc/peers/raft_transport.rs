@@ -79,10 +79,11 @@ impl Receiver {
         if let Some(hello) = self.own_hello.take() {
             return Some(Ok(internal::ExchangeResponse { hello: Some(hello) }));
         }
+        let mut closing = std::pin::pin!(wait_until_set(&mut self.closing));
         loop {
             let message = tokio::select! {
                 message = self.inbound.message() => message,
-                () = wait_until_set(&mut self.closing) => return None,
+                () = &mut closing => return None,
             };
             match message {
                 Ok(Some(internal::ExchangeRequest { message: Some(Message::Batch(batch)) })) => {

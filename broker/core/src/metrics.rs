@@ -4,6 +4,7 @@
 mod access;
 mod budget;
 mod conditions;
+mod fetch_sessions;
 mod groups;
 mod names;
 mod partitions;
@@ -29,6 +30,7 @@ use prometheus_client::registry::Registry;
 use access::AccessSeries;
 use budget::BudgetSeries;
 use conditions::ConditionSeries;
+use fetch_sessions::FetchSessionSeries;
 pub use groups::GroupGauges;
 use groups::GroupSeries;
 use names::TopicSeries;
@@ -196,6 +198,7 @@ pub struct Metrics {
     partitions: parking_lot::Mutex<PartitionFigures>,
     access: AccessSeries,
     conditions: ConditionSeries,
+    fetch_sessions: FetchSessionSeries,
     budget: BudgetSeries,
     topics: TopicSeries,
 }
@@ -266,6 +269,7 @@ impl Metrics {
             partitions: parking_lot::Mutex::default(),
             access: AccessSeries::default(),
             conditions: ConditionSeries::default(),
+            fetch_sessions: FetchSessionSeries::default(),
             budget: BudgetSeries::default(),
             topics: TopicSeries::new(series_max),
         };
@@ -277,6 +281,7 @@ impl Metrics {
         metrics.schemas.register(&mut metrics.registry);
         metrics.queues.register(&mut metrics.registry);
         metrics.access.register(&mut metrics.registry);
+        metrics.fetch_sessions.register(&mut metrics.registry);
         metrics.conditions.register(&mut metrics.registry);
         metrics.budget.register(&mut metrics.registry);
         metrics

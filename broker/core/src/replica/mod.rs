@@ -44,6 +44,7 @@ mod runtime;
 pub mod simulation;
 mod state;
 mod time_lookup;
+mod watch;
 
 pub use self::core::{Appended, Quarantine, StateMachine};
 pub use self::core::{Conditions, Expectations, FirstSequence, ReplicaView, STATE_BYTES_MAX};
@@ -80,3 +81,4 @@ pub use state::producers::{RELAY_EPOCH, RELAY_PRODUCER_IDS, is_relay};
 pub use state::queue_relays::{QUEUE_RELAYS_LEVEL, RelayOwner};
 pub use state::queues::{QueueState, QueueStates, limits as queue_limits};
 pub use state::visibility::{Visibility, Visible};
+pub use watch::{ReadySet, Watch};

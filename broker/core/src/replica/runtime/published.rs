@@ -14,6 +14,7 @@ use crate::replica::core::{Quarantine, ReplicaView, UnstableTransaction};
 use crate::replica::members::{Follower, Members};
 use crate::replica::options::PartitionSettings;
 use crate::replica::partition_reader::PartitionReader;
+use crate::replica::watch::Watchers;
 
 /// Announces a leadership transfer, which starts once the sender is used or dropped.
 pub type TransferNotice = oneshot::Sender<()>;
@@ -36,6 +37,8 @@ pub struct SharedState {
     /// The last entry that is applied and durable here.
     pub(crate) durable_applied: AtomicU64,
     pub view: watch::Sender<ReplicaView>,
+    /// Fired while `view` is locked, so that no reader sees a change before its watch has fired.
+    pub(crate) watchers: Watchers,
     /// The leader's view of its followers, refreshed a few times a second.
     pub followers: RankedLock<Mutex<Vec<Follower>>>,
     /// Oldest first. Updated before `view`.

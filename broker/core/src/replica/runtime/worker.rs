@@ -31,6 +31,7 @@ use crate::replica::convert;
 use crate::replica::core::{Core, CoreResponse, Effects, Proposal};
 use crate::replica::files::full_disk::DiskMonitor;
 use crate::replica::options::{PeerSender, SegmentTransfer};
+use crate::replica::watch::Wakeups;
 use crate::time::{ClusterClock, TimeReport};
 
 /// Payload bytes at which a peer batch is sent and a new one started.
@@ -354,9 +355,11 @@ impl Worker {
         }
         self.respond(replica.effects.responses);
         // Wake the readers that wait for its records.
+        let mut wakeups = Wakeups::default();
         replica.shared.view.send_modify(|view| {
             view.is_leader = false;
             view.is_in_service = false;
+            replica.shared.watchers.fire(&mut wakeups);
         });
     }
 
@@ -753,8 +756,10 @@ fn publish(
     }
     let now = replica.core.view();
     let mut before = now;
+    let mut wakeups = Wakeups::default();
     replica.shared.view.send_if_modified(|view| {
         before = std::mem::replace(view, now);
+        replica.shared.watchers.view_changed(&before, &now, &mut wakeups);
         before != now
     });
     if (before.leader, before.term, before.is_leader) != (now.leader, now.term, now.is_leader) {

@@ -12,6 +12,7 @@ use crate::replica::cleanup::deletion::TRANSACTION_WAIT_MS_DEFAULT;
 use crate::replica::cleanup::retention::{AcknowledgedTrim, FutureSegments};
 use crate::replica::core::{Core, Effects, Proposal, WakeTimer};
 use crate::replica::options::PartitionSettings;
+use crate::replica::watch::Watchers;
 
 /// A replica as its worker thread holds it.
 pub struct Replica {
@@ -52,6 +53,7 @@ impl Replica {
             transaction_wait_ms: AtomicU32::new(TRANSACTION_WAIT_MS_DEFAULT),
             durable_applied: AtomicU64::new(core.durable_applied_index()),
             view: watch::Sender::new(core.view()),
+            watchers: Watchers::default(),
             followers: RankedLock::new(Rank::Leaf, Mutex::default()),
             transactions: RankedLock::new(Rank::Leaf, Mutex::new(core.unstable_transactions())),
             transfer_notices: RankedLock::new(Rank::Leaf, Mutex::default()),

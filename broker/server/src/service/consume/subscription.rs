@@ -29,7 +29,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::cluster::{GroupId, NodeId, SharedView, TopicView};
 use crate::error::{BrokerError, CapacityLimit};
-use crate::replica::{PartitionHandle, Source, Visibility};
+use crate::replica::{PartitionHandle, ReadySet, Source, Visibility, Watch};
 use crate::service::isolation::{self, Isolation};
 use crate::service::quotas::buckets::Limit;
 use crate::service::quotas::throttle::PrepaidQuota;
@@ -55,7 +55,7 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 const COLD_READS_MIN: u32 = 4;
 
 /// Identifies a cursor within its stream. Every seek assigns a new ID.
-type CursorId = u64;
+type CursorId = usize;
 
 /// Whether the client can be redirected to a node. Only the protocol layer knows the addresses.
 type CanReach = Box<dyn Fn(NodeId) -> bool + Send>;
@@ -122,7 +122,10 @@ struct Cursor {
     next_offset: u64,
     /// Consecutive reads that did not reach the end.
     reads_behind: u32,
-    /// Cancels this cursor's wait.
+    watch: Watch,
+    /// Whether the cursor has nothing to read until `watch` fires.
+    is_idle: bool,
+    /// Cancels this cursor's wait in [`Subscription::waiting`].
     wait: Option<AbortHandle>,
 }
 
@@ -142,8 +145,8 @@ type PendingRead = (CursorId, AbortOnDropHandle<Result<Chunk, BrokerError>>);
 
 /// The cursors, credit and pending events of one Subscribe stream.
 ///
-/// Invariant: every cursor is in `ready` once, has one wait in `waiting`, or is the one in
-/// `reading`. IDs of removed cursors may remain in any of them, and are skipped.
+/// Invariant: every cursor is idle, is in `ready` once, has one wait in `waiting`, or is the one
+/// in `reading`. IDs of removed cursors may remain in any of them, and are skipped.
 pub(crate) struct Subscription {
     service: Arc<ConsumeService>,
     caller: Principal,
@@ -161,6 +164,9 @@ pub(crate) struct Subscription {
     cursor_ids: HashMap<(String, u32), CursorId>,
     next_cursor_id: CursorId,
     ready: VecDeque<CursorId>,
+    /// The cursors whose watches have fired.
+    changed: Arc<ReadySet>,
+    /// The waits of cursors beyond the high watermark, whose range check may need a quorum.
     waiting: FuturesUnordered<BoxFuture<'static, WaitOutcome>>,
     /// A read of structured records that may wait for decompression or memory. It runs as a task,
     /// so it delays no heartbeat and holds no decompression slot while the client is not reading.
@@ -228,6 +234,7 @@ impl Subscription {
             cursor_ids: HashMap::new(),
             next_cursor_id: 0,
             ready: VecDeque::new(),
+            changed: Arc::default(),
             waiting: FuturesUnordered::new(),
             reading: None,
             may_redirect: false,
@@ -342,6 +349,7 @@ impl Subscription {
                 let view = self.views.borrow_and_update().clone();
                 self.drop_deleted(&view);
             }
+            () = self.changed.wait() => self.check_changed(),
             Some((cursor_id, outcome)) = self.waiting.next(), if !self.waiting.is_empty() => {
                 self.on_wait_finished(cursor_id, outcome);
             }
@@ -386,13 +394,32 @@ impl Subscription {
     /// Waits until a cursor has something to read.
     fn wait(&mut self, cursor_id: CursorId) {
         let Some(cursor) = self.cursors.get_mut(&cursor_id) else { return };
-        let (handle, offset) = (cursor.handle.clone(), cursor.next_offset);
+        let (offset, source, visibility) = (cursor.next_offset, cursor.source, self.visibility);
+        if offset <= cursor.handle.high_watermark() {
+            cursor.watch.arm(&cursor.handle, &self.changed, cursor_id);
+            let outcome = cursor.handle.wait_visible(offset, source, visibility).now_or_never();
+            match outcome {
+                Some(outcome) => self.on_wait_finished(cursor_id, Ok(outcome)),
+                None => cursor.is_idle = true,
+            }
+            return;
+        }
+        let handle = cursor.handle.clone();
         let (abort, registration) = AbortHandle::new_pair();
         cursor.wait = Some(abort);
-        let (source, visibility) = (cursor.source, self.visibility);
         let readable = async move { handle.wait_visible(offset, source, visibility).await };
         let wait = Abortable::new(readable, registration).map(move |outcome| (cursor_id, outcome));
         self.waiting.push(wait.boxed());
+    }
+
+    /// Checks the idle cursors whose replicas have changed.
+    fn check_changed(&mut self) {
+        for cursor_id in self.changed.take() {
+            let cursor = self.cursors.get_mut(&cursor_id);
+            if cursor.is_some_and(|cursor| std::mem::take(&mut cursor.is_idle)) {
+                self.wait(cursor_id);
+            }
+        }
     }
 
     fn on_wait_finished(
@@ -659,6 +686,8 @@ async fn open(
         sync_check_failures: 0,
         next_offset,
         reads_behind: 0,
+        watch: Watch::default(),
+        is_idle: false,
         wait: None,
     })
 }

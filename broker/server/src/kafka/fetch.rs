@@ -1,18 +1,17 @@
-//! Fetch: returns batches as they are stored, or message sets before version 4. Long polling is
-//! done by the service.
+//! Fetch: returns batches as they are stored, or message sets before version 4. Long polling and
+//! fetch sessions are handled by the service.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use highwater_proto::batch::MessageFormat;
 
 use super::throttle::throttle_time_ms;
-use super::topic_key::{TopicKey, partition_number};
+use super::topic_key::{code_of, partition_number, read_topic_name};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, wire_id};
-use crate::error::BrokerError;
 use crate::service::{
-    EpochEnd, FetchTarget, Isolation, NodeId, PollBounds, PollMode, PolledPartition, wire_offset,
+    EpochEnd, FetchSessionError, FetchSessionRequest, FetchTarget, Isolation, NodeId, PollBounds,
+    PollEntry, PollError, PollMode, PollRequest, PolledPartition, TopicRef, wire_offset,
 };
 
 /// The first version that identifies topics by ID.
@@ -26,19 +25,19 @@ pub(super) const WAIT_MS_MAX: i32 = 60_000;
 /// The session epochs of a request that lists all its partitions (KIP-227).
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
-/// The session ID that declines a session, so that the client keeps sending full requests.
+/// The session ID that declines or ends a session, so that the client sends a full request next.
 const NO_SESSION: i32 = 0;
 /// The `isolation_level` of a consumer that drops aborted records (KIP-98).
 const READ_COMMITTED: i8 = 1;
+/// The usual size of a partition in a response, without its batches, rounded up.
+const PARTITION_FIELDS_BYTES: usize = 48;
 
 struct FetchRequest {
     wait_ms_max: i32,
     bytes_min: i32,
     bytes_max: i32,
     isolation: Isolation,
-    /// Whether the request lists only the changes to a fetch session.
-    is_incremental: bool,
-    topics: Vec<(TopicKey, Vec<FetchTarget>)>,
+    partitions: PollRequest,
     rack: String,
 }
 
@@ -49,16 +48,8 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
-        let request = self.read_fetch(version, body)?;
-        let FetchRequest { topics, isolation, .. } = request;
-        if request.is_incremental {
-            let (throttle_time_ms, topics) = (0, [(); 0]);
-            write_head(version, throttle_time_ms, errors::FETCH_SESSION_ID_NOT_FOUND, out);
-            out.list(topics, |_, ()| {});
-            return Ok(());
-        }
-        let targets: Vec<FetchTarget> =
-            topics.iter().flat_map(|(_, targets)| targets).cloned().collect();
+        let request = read_request(version, body)?;
+        let isolation = request.isolation;
         let unsigned = |it: i32| u64::try_from(it).unwrap_or(0);
         let bounds = PollBounds {
             wait: Duration::from_millis(unsigned(request.wait_ms_max.min(WAIT_MS_MAX))),
@@ -70,29 +61,33 @@ impl Kafka {
                 None => PollMode::Batches(isolation),
             },
         };
-        let (position, can_reach) = (&self.session.fetch_position, |node| self.can_reach(node));
-        let (mut fetched, throttle) =
-            self.service.consume().poll(&self.caller, &targets, bounds, position, can_reach).await;
+        let (consume, caller) = (self.service.consume(), &self.caller);
+        let connection = (&self.session.polls, &self.session.fetch_position);
+        let can_reach = |node| self.can_reach(node);
+        let polled =
+            consume.poll(caller, &request.partitions, bounds, connection, &can_reach).await;
+        let code = polled.as_ref().map_or_else(|error| session_code(*error), |_| errors::NONE);
+        let mut polled = polled.unwrap_or_default();
         if let Some(format) = message_format(version) {
-            let (caller, bytes_max) = (&self.caller, bounds.bytes_max);
             // Boxed, so that this rare path does not enlarge the future of every request.
-            let converted = self.service.consume().convert_polled(
-                caller,
-                &targets,
-                &mut fetched,
-                format,
-                bytes_max,
-            );
-            Box::pin(converted).await;
+            Box::pin(consume.convert_polled(caller, &mut polled.entries, format, bounds.bytes_max))
+                .await;
         }
-        write_head(version, throttle_time_ms(throttle), errors::NONE, out);
-        let mut fetched = fetched.into_iter();
-        out.list(topics, |out, (topic, targets)| {
-            topic.write(out);
-            out.list(&targets, |out, target| {
-                let result = fetched.next().unwrap_or(Err(BrokerError::NotLeader { leader: None }));
-                write_partition(version, &topic, target, result, isolation, out);
-            });
+        out.reserve(polled.entries.len() * PARTITION_FIELDS_BYTES);
+        if version >= 1 {
+            out.i32(throttle_time_ms(polled.throttle));
+        }
+        if version >= 7 {
+            out.i16(code);
+            out.i32(polled.session_id.unwrap_or(NO_SESSION));
+        }
+        let topics = polled.entries.chunk_by_mut(|one, next| one.topic == next.topic);
+        out.list(topics.collect::<Vec<_>>(), |out, entries| {
+            match &entries[0].topic {
+                TopicRef::Name(name) => out.string(name),
+                TopicRef::Id(id) => out.uuid(*id),
+            }
+            out.list(entries, |out, entry| write_partition(version, entry, isolation, out));
             out.tags();
         });
         Ok(())
@@ -103,59 +98,67 @@ impl Kafka {
             self.service.cluster().node_view(node).and_then(|node| self.address_of(&node));
         address.is_some() && wire_id(node).is_some()
     }
+}
 
-    fn read_fetch(&self, version: i16, body: &mut Reader) -> Result<FetchRequest, ProtocolError> {
-        if version < 15 {
-            // Replication does not use Fetch, so every caller is a consumer.
-            let _replica_id = body.i32()?;
-        }
-        let (wait_ms_max, bytes_min) = (body.i32()?, body.i32()?);
-        let bytes_max = if version >= 3 { body.i32()? } else { i32::MAX };
-        let isolation = if version >= 4 { read_isolation(body)? } else { Isolation::Uncommitted };
-        // Only the epoch decides. Clients without a session send either 0 or -1 as its ID.
-        let (_session_id, session_epoch) =
-            if version >= 7 { (body.i32()?, body.i32()?) } else { (NO_SESSION, FINAL_EPOCH) };
-        let topics = body.list(|body| self.read_topic(version, body))?;
-        if version >= 7 {
-            let _forgotten_topics = body.list(|body| {
-                let topic = self.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
-                let partitions = body.list(Reader::i32)?;
-                body.tags().map(|()| (topic, partitions))
-            })?;
-        }
-        Ok(FetchRequest {
-            wait_ms_max,
-            bytes_min,
-            bytes_max,
-            isolation,
-            is_incremental: !matches!(session_epoch, INITIAL_EPOCH | FINAL_EPOCH),
-            topics,
-            rack: if version >= 11 { body.string()? } else { String::new() },
-        })
+fn read_request(version: i16, body: &mut Reader) -> Result<FetchRequest, ProtocolError> {
+    if version < 15 {
+        // Replication does not use Fetch, so every caller is a consumer.
+        let _replica_id = body.i32()?;
     }
+    let (wait_ms_max, bytes_min) = (body.i32()?, body.i32()?);
+    let bytes_max = if version >= 3 { body.i32()? } else { i32::MAX };
+    let isolation = if version >= 4 { read_isolation(body)? } else { Isolation::Uncommitted };
+    // Only the epoch decides. Clients without a session send either 0 or -1 as its ID.
+    let (id, epoch) =
+        if version >= 7 { (body.i32()?, body.i32()?) } else { (NO_SESSION, FINAL_EPOCH) };
+    let session = match epoch {
+        INITIAL_EPOCH | FINAL_EPOCH => {
+            FetchSessionRequest::Full { closes: id, opens: epoch == INITIAL_EPOCH }
+        }
+        _ => FetchSessionRequest::Incremental { id, epoch },
+    };
+    let uses_topic_ids = version >= FIRST_TOPIC_ID_VERSION;
+    let topics = read_topics(uses_topic_ids, body, |body| read_target(version, body))?;
+    let forgotten = match version {
+        7.. => read_topics(uses_topic_ids, body, |body| body.i32().map(partition_number))?,
+        _ => Vec::new(),
+    };
+    Ok(FetchRequest {
+        wait_ms_max,
+        bytes_min,
+        bytes_max,
+        isolation,
+        partitions: PollRequest { session, uses_topic_ids, topics, forgotten },
+        rack: if version >= 11 { body.string()? } else { String::new() },
+    })
+}
 
-    fn read_topic(
-        &self,
-        version: i16,
-        body: &mut Reader,
-    ) -> Result<(TopicKey, Vec<FetchTarget>), ProtocolError> {
-        let topic = self.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
-        let targets = body.list(|body| {
-            let partition = partition_number(body.i32()?);
-            let known_epoch = if version >= 9 { body.i32()? } else { -1 };
-            let from = body.i64()?;
-            let last_fetched_epoch = if version >= 12 { body.i32()? } else { -1 };
-            if version >= 5 {
-                let _follower_log_start_offset = body.i64()?;
-            }
-            let bytes_max = u64::try_from(body.i32()?).unwrap_or(0);
-            body.tags()?;
-            let topic = topic.name.clone();
-            Ok(FetchTarget { topic, partition, from, known_epoch, last_fetched_epoch, bytes_max })
-        })?;
-        body.tags()?;
-        Ok((topic, deduplicate(targets)))
+fn read_topics<T>(
+    by_id: bool,
+    body: &mut Reader,
+    read_partition: impl Fn(&mut Reader) -> Result<T, ProtocolError>,
+) -> Result<Vec<(TopicRef, Vec<T>)>, ProtocolError> {
+    body.list(|body| {
+        let topic = match by_id {
+            true => TopicRef::Id(body.uuid()?),
+            false => TopicRef::Name(read_topic_name(body)?.into()),
+        };
+        let partitions = body.list(&read_partition)?;
+        body.tags().map(|()| (topic, partitions))
+    })
+}
+
+fn read_target(version: i16, body: &mut Reader) -> Result<FetchTarget, ProtocolError> {
+    let partition = partition_number(body.i32()?);
+    let known_epoch = if version >= 9 { body.i32()? } else { -1 };
+    let from = body.i64()?;
+    let last_fetched_epoch = if version >= 12 { body.i32()? } else { -1 };
+    if version >= 5 {
+        let _follower_log_start_offset = body.i64()?;
     }
+    let bytes_max = u64::try_from(body.i32()?).unwrap_or(0);
+    body.tags()?;
+    Ok(FetchTarget { partition, from, known_epoch, last_fetched_epoch, bytes_max })
 }
 
 /// Reads the `isolation_level` of a Fetch or ListOffsets request.
@@ -163,14 +166,11 @@ pub(super) fn read_isolation(body: &mut Reader) -> Result<Isolation, ProtocolErr
     Ok(if body.i8()? == READ_COMMITTED { Isolation::Committed } else { Isolation::Uncommitted })
 }
 
-/// Writes the fields that precede the topics.
-fn write_head(version: i16, throttle_time_ms: i32, error_code: i16, out: &mut Writer) {
-    if version >= 1 {
-        out.i32(throttle_time_ms);
-    }
-    if version >= 7 {
-        out.i16(error_code);
-        out.i32(NO_SESSION);
+fn session_code(error: FetchSessionError) -> i16 {
+    match error {
+        FetchSessionError::NotFound => errors::FETCH_SESSION_ID_NOT_FOUND,
+        FetchSessionError::InvalidEpoch => errors::INVALID_FETCH_SESSION_EPOCH,
+        FetchSessionError::TopicIdUse => errors::FETCH_SESSION_TOPIC_ID_ERROR,
     }
 }
 
@@ -183,45 +183,33 @@ fn message_format(version: i16) -> Option<MessageFormat> {
     }
 }
 
-/// Removes duplicate partitions, keeping the last of each.
-fn deduplicate(mut targets: Vec<FetchTarget>) -> Vec<FetchTarget> {
-    if !targets.is_sorted_by(|one, next| one.partition < next.partition) {
-        targets.reverse();
-        let mut seen = HashSet::with_capacity(targets.len());
-        targets.retain(|target| seen.insert(target.partition));
-        targets.reverse();
-    }
-    targets
-}
-
 fn write_partition(
     version: i16,
-    topic: &TopicKey,
-    target: &FetchTarget,
-    result: Result<PolledPartition, BrokerError>,
+    PollEntry { target, result, .. }: &mut PollEntry,
     isolation: Isolation,
     out: &mut Writer,
 ) {
     let (code, fetched, preferred_replica) = match result {
         Ok(PolledPartition { preferred_replica: Some(node), .. }) => {
-            (errors::NONE, None, wire_id(node))
+            (errors::NONE, None, wire_id(*node))
         }
-        Ok(fetched) => (errors::NONE, Some(fetched), None),
-        Err(error) => (topic.code(errors::code_for(&error)), None, None),
+        Ok(fetched) => (errors::NONE, Some(std::mem::take(fetched)), None),
+        Err(PollError::TopicId(error)) => (code_of(*error), None, None),
+        Err(PollError::Broker(error)) => (errors::code_for(error), None, None),
     };
     let known = fetched.as_ref();
     // Unknown offsets are -1, because 0 would mean an empty partition.
     let offset = |it: Option<u64>| it.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));
-    let high_watermark = offset(known.map(|it| it.high_watermark));
+    let high_watermark = offset(known.map(|it| it.offsets.high_watermark));
     out.i32(i32::try_from(target.partition).unwrap_or(-1));
     out.i16(code);
     out.i64(high_watermark);
     if version >= 4 {
-        let last_stable_offset = offset(known.map(|it| it.stable_offset));
+        let last_stable_offset = offset(known.map(|it| it.offsets.stable_offset));
         out.i64(last_stable_offset);
     }
     if version >= 5 {
-        out.i64(offset(known.map(|it| it.log_start_offset)));
+        out.i64(offset(known.map(|it| it.offsets.log_start_offset)));
     }
     if version >= 4 {
         let aborted_transactions = known.map_or(&[][..], |it| &it.aborted);

@@ -52,7 +52,9 @@ use crate::net::{
     Certificates, ConnectionLimits, ConnectionSlot, InFlight, LogThrottle, ProtocolStart,
     accept_clients, serve_each,
 };
-use crate::service::{NodeId, NodeView, PublishCache, QueuePosition, Service, ShareConnection};
+use crate::service::{
+    NodeId, NodeView, PollConnection, PublishCache, QueuePosition, Service, ShareConnection,
+};
 use connection::Connection;
 
 /// The start of a Kafka connection. Java clients send no ALPN protocol; clients that do must send
@@ -85,6 +87,7 @@ pub(crate) struct Kafka {
 struct Session {
     publish_cache: Mutex<PublishCache>,
     fetch_position: QueuePosition,
+    polls: PollConnection,
 }
 
 /// Per-connection client state.

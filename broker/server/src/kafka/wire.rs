@@ -188,6 +188,11 @@ impl Writer {
         Self { parts: Vec::new(), buffer: BytesMut::with_capacity(256), is_flexible }
     }
 
+    /// Makes room for `bytes` of fields, so that those between batches share one allocation.
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.buffer.reserve(bytes);
+    }
+
     put_number!(i8, i8, put_i8);
     put_number!(i16, i16, put_i16);
     put_number!(i32, i32, put_i32);

@@ -68,7 +68,10 @@ use self::configs::ConfigService;
 pub(crate) use self::configs::{ConfigChange, ConfigKind, ConfigResource, ListChange, RateSetting};
 use self::consume::ConsumeService;
 pub(crate) use self::consume::decode::memory_bytes;
-pub(crate) use self::consume::poll::{FetchTarget, PollBounds, PollMode, PolledPartition};
+pub(crate) use self::consume::poll::{PollBounds, PollConnection, PollMode, PollRequest};
+pub(crate) use self::consume::poll_response::{PollEntry, PollError, PolledPartition};
+pub(crate) use self::consume::poll_set::{FetchTarget, TopicRef};
+pub(crate) use self::consume::sessions::{FetchSessionError, FetchSessionRequest};
 pub(crate) use self::consume::subscription;
 use self::cursors::CursorService;
 pub(crate) use self::cursors::cursor::{

@@ -373,7 +373,11 @@ async fn only_the_session_epoch_makes_a_fetch_incremental() {
         let request = RequestKind::Fetch(request.with_topics(vec![topic]));
         let response = conn.send_request(ApiKey::Fetch, 11, request).await;
         let ResponseKind::Fetch(response) = response else { unreachable!() };
-        assert_eq!((response.error_code, response.session_id), (code, 0), "{id} {epoch}");
+        assert_eq!(
+            (response.error_code, response.session_id != 0),
+            (code, epoch == 0),
+            "{id} {epoch}"
+        );
         assert_eq!(response.responses.len(), usize::from(code == 0));
     }
 }

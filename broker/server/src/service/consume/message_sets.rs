@@ -13,7 +13,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::error::BrokerError;
 use crate::replica::{Source, Visibility};
-use crate::service::{FetchTarget, PolledPartition};
+use crate::service::{FetchTarget, PollEntry, TopicRef};
 
 /// The message sets of one response, while it is being built.
 struct Response {
@@ -43,31 +43,32 @@ impl ConsumeService {
         handle.decompressor().check_published(&self.tasks, topic, bytes, convert).await
     }
 
-    /// Replaces the batches that [`Self::poll`] returned for `targets` with uncompressed message
+    /// Replaces the batches that [`Self::poll`] returned in `entries` with uncompressed message
     /// sets, which have no headers. Records that exceed a size limit or the memory budget are left
     /// for the next fetch. Requires `consume` on the topics.
     pub(crate) async fn convert_polled(
         &self,
         principal: &Principal,
-        targets: &[FetchTarget],
-        polled: &mut [Result<PolledPartition, BrokerError>],
+        entries: &mut [PollEntry],
         format: MessageFormat,
         bytes_max: u64,
     ) {
         let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
         let mut response = Response { format, bytes: 0, bytes_max, memory: Reservation::default() };
-        for (target, result) in targets.iter().zip(&mut *polled) {
-            let Ok(partition) = result else { continue };
+        for PollEntry { topic, target, result } in &mut *entries {
+            // Topic IDs are newer than record batches.
+            let (TopicRef::Name(name), Ok(partition)) = (topic, &mut *result) else { continue };
             let Some(last) = std::mem::take(&mut partition.batches).pop() else { continue };
-            match self.read_message_set(principal, target, &last, &mut response).await {
+            match self.read_message_set(principal, name, target, &last, &mut response).await {
                 Ok(set) => partition.batches.push(set),
                 // The memory budget is exhausted. The client fetches again.
                 Err(BrokerError::Overloaded { .. }) => {}
-                Err(error) => *result = Err(error),
+                Err(error) => *result = Err(error.into()),
             }
         }
         let memory = Arc::new(response.memory);
-        for set in polled.iter_mut().flatten().flat_map(|partition| &mut partition.batches) {
+        let polled = entries.iter_mut().flat_map(|entry| &mut entry.result);
+        for set in polled.flat_map(|partition| &mut partition.batches) {
             *set = Arc::clone(&memory).attach(std::mem::take(set));
         }
     }
@@ -77,12 +78,13 @@ impl ConsumeService {
     async fn read_message_set(
         &self,
         principal: &Principal,
+        name: &str,
         target: &FetchTarget,
         last_batch: &Bytes,
         response: &mut Response,
     ) -> Result<Bytes, BrokerError> {
-        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
-        let (topic, handle) = self.node.route(&target.topic, "", target.partition)?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(name))?;
+        let (topic, handle) = self.node.route(name, "", target.partition)?;
         let mut end = BatchHeader::read(last_batch)?.last_offset().unsigned_abs() + 1;
         let budget = &self.read_limits.pages;
         let mut from = target.from.unsigned_abs();
@@ -106,7 +108,7 @@ impl ConsumeService {
                 continue;
             }
             let (count, bytes) = response.fitting(&chunk.records, target.bytes_max);
-            if budget.try_grow(&target.topic, &mut response.memory, response.bytes + bytes) {
+            if budget.try_grow(name, &mut response.memory, response.bytes + bytes) {
                 return Ok(response.encode(&chunk.records[..count], bytes));
             }
             if response.bytes > 0 {
@@ -114,7 +116,7 @@ impl ConsumeService {
             }
             // To avoid a deadlock, wait without holding memory, and then read again.
             drop((chunk, std::mem::take(&mut response.memory)));
-            response.memory = budget.reserve(&target.topic, bytes).await?;
+            response.memory = budget.reserve(name, bytes).await?;
         }
         Ok(Bytes::new())
     }

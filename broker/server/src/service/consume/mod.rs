@@ -7,10 +7,18 @@ pub(super) mod fetch;
 mod message_sets;
 mod nearest;
 pub(super) mod poll;
+pub(super) mod poll_response;
+pub(super) mod poll_set;
+mod poll_visit;
+pub(super) mod sessions;
 pub(crate) mod subscription;
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use self::sessions::FetchSessions;
 use super::authorizer::Authorizer;
 use super::fault_hook::Faults;
 use super::partitions::PartitionService;
@@ -36,6 +44,9 @@ pub(crate) struct ConsumeService {
     authorizer: Arc<Authorizer>,
     quotas: Arc<QuotaService>,
     partitions: Arc<PartitionService>,
+    sessions: Mutex<FetchSessions>,
+    /// Limits the partitions that connections without a session keep between their polls.
+    connection_slots: Arc<Semaphore>,
 }
 
 impl ConsumeService {
@@ -56,6 +67,8 @@ impl ConsumeService {
             authorizer: Arc::clone(&shared.authorizer),
             quotas: Arc::clone(quotas),
             partitions: Arc::clone(partitions),
+            sessions: Mutex::new(FetchSessions::new(Arc::clone(&shared.metrics))),
+            connection_slots: Arc::new(Semaphore::new(sessions::SLOTS_MAX)),
         })
     }
 }

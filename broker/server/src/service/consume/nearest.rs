@@ -47,12 +47,16 @@ impl ConsumeService {
         near.get(at).copied()
     }
 
-    /// Returns the node to redirect a fetch to, if this node leads the partition. A fetch whose
+    /// Returns the node to redirect a fetch to, for a partition that this node leads. A fetch whose
     /// position needs validation is not redirected, because only the leader can reject it.
-    pub(super) fn redirect_target(&self, target: &FetchTarget, rack: &str) -> Option<NodeId> {
-        let (_, handle) = self.node.route(&target.topic, "", target.partition).ok()?;
-        let is_valid = !target.needs_validation(&handle);
-        self.nearest_node(&handle, target.partition, rack).filter(|_| is_valid)
+    pub(super) fn redirect_target(
+        &self,
+        handle: &PartitionHandle,
+        target: &FetchTarget,
+        rack: &str,
+    ) -> Option<NodeId> {
+        let is_valid = !target.needs_validation(handle);
+        self.nearest_node(handle, target.partition, rack).filter(|_| is_valid)
     }
 
     /// Returns the Raft groups in `groups` whose leaders report this node's replica as in sync.

@@ -1,0 +1,215 @@
+//! Fills the response to a poll with batches, within the size limits of the response and of each
+//! partition.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::excerpt::excerpt;
+use super::poll_set::{FetchTarget, TopicRef};
+use crate::cluster::TopicView;
+use crate::error::BrokerError;
+use crate::replica::{AbortedTransaction, EpochEnd, PartitionHandle, Source, Visibility, Visible};
+use crate::service::{NodeId, TopicIdError};
+
+/// Records within this distance of the log end are assumed to be in memory. Other reads may wait
+/// for the disk.
+const WARM_RECORDS: u64 = 10_000;
+
+/// One partition of a response.
+#[derive(Debug)]
+pub(crate) struct PollEntry {
+    pub(crate) topic: TopicRef,
+    pub(crate) target: FetchTarget,
+    pub(crate) result: Result<PolledPartition, PollError>,
+}
+
+/// Why a partition was not read.
+#[derive(Debug)]
+pub(crate) enum PollError {
+    TopicId(TopicIdError),
+    Broker(BrokerError),
+}
+
+impl From<BrokerError> for PollError {
+    fn from(error: BrokerError) -> Self {
+        Self::Broker(error)
+    }
+}
+
+/// The offsets that a response reports for a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PartitionOffsets {
+    pub(crate) high_watermark: u64,
+    pub(crate) stable_offset: u64,
+    pub(crate) log_start_offset: u64,
+}
+
+/// The result of polling one partition.
+#[derive(Debug, Default)]
+pub(crate) struct PolledPartition {
+    /// Whole batches as they are stored; the first may begin before the requested offset.
+    pub(crate) batches: Vec<Bytes>,
+    /// For committed reads, the aborted transactions that overlap the batches, by first offset.
+    pub(crate) aborted: Vec<AbortedTransaction>,
+    pub(crate) offsets: PartitionOffsets,
+    /// Set instead of batches if the client's last records are not in this log.
+    pub(crate) diverging: Option<EpochEnd>,
+    /// Set instead of all other fields if the client should read from a replica in its rack.
+    pub(crate) preferred_replica: Option<NodeId>,
+    /// The offset after the batches, if the last read found nothing more.
+    pub(super) reached_end: Option<u64>,
+}
+
+impl PolledPartition {
+    /// Whether the client is sent to another offset or replica instead of receiving records.
+    pub(super) fn is_redirected(&self) -> bool {
+        self.diverging.is_some() || self.preferred_replica.is_some()
+    }
+}
+
+/// A partition that is being read.
+pub(super) struct PartitionRead {
+    pub(super) topic: Arc<TopicView>,
+    pub(super) handle: PartitionHandle,
+    pub(super) source: Source,
+    pub(super) visibility: Visibility,
+    pub(super) next_offset: u64,
+    pub(super) bytes_left: u64,
+    pub(super) polled: PolledPartition,
+}
+
+/// A response under construction. Each batch is read once, however often the wait is interrupted.
+#[derive(Default)]
+pub(super) struct ResponseBuilder {
+    pub(super) partitions: Vec<Result<PartitionRead, PollError>>,
+    /// The indexes of the partitions to read next.
+    pub(super) pending: Vec<usize>,
+    pub(super) bytes: u64,
+    pub(super) bytes_max: u64,
+    /// Waiting cannot help: there is an error to report, or more data than fits into the response.
+    pub(super) is_complete: bool,
+    /// Whether the first batch is cut to `bytes_max`, where that is possible.
+    pub(super) cuts_batches: bool,
+}
+
+impl ResponseBuilder {
+    /// Whether reading the pending partitions may wait for the disk.
+    pub(super) fn is_cold(&self) -> bool {
+        self.pending.iter().flat_map(|index| &self.partitions[*index]).any(|reading| {
+            reading.handle.high_watermark().saturating_sub(reading.next_offset) > WARM_RECORDS
+        })
+    }
+
+    pub(super) fn read_pending(&mut self) {
+        for index in self.pending.drain(..) {
+            let partition = &mut self.partitions[index];
+            if let Ok(reading) = partition {
+                let space_left = self.bytes_max.saturating_sub(self.bytes);
+                match reading.read(space_left, self.bytes == 0, self.cuts_batches) {
+                    Ok(bytes) => self.bytes += bytes,
+                    Err(error) => *partition = Err(error.into()),
+                }
+            }
+            self.is_complete |= !partition.as_ref().is_ok_and(PartitionRead::is_caught_up);
+        }
+    }
+
+    /// Reports only the offsets of the pending partitions.
+    pub(super) fn skip_pending(&mut self) {
+        for index in self.pending.drain(..) {
+            if let Ok(reading) = &mut self.partitions[index] {
+                reading.polled.reached_end = None;
+                reading.record_offsets();
+            }
+        }
+    }
+}
+
+impl PartitionRead {
+    fn record_offsets(&mut self) {
+        // In this order, the stable offset cannot exceed the high watermark.
+        self.polled.offsets.stable_offset = self.handle.stable_offset();
+        self.polled.offsets.high_watermark = self.handle.high_watermark();
+        self.polled.offsets.log_start_offset = self.handle.log_start_offset();
+    }
+
+    /// Whether the read has reached the end. A read stops short at a size limit and at
+    /// the end of the compacted part; the client then fetches again immediately.
+    fn is_caught_up(&self) -> bool {
+        let PartitionOffsets { high_watermark, stable_offset, .. } = self.polled.offsets;
+        let end = if self.visibility.is_committed() { stable_offset } else { high_watermark };
+        !self.polled.is_redirected() && self.next_offset >= end
+    }
+
+    /// Adds the readable batches and returns their size. `space_left` applies to the whole
+    /// response. The response's first batch may exceed it; otherwise the client could never get
+    /// past that batch.
+    fn read(
+        &mut self,
+        space_left: u64,
+        is_response_empty: bool,
+        may_cut: bool,
+    ) -> Result<u64, BrokerError> {
+        self.polled.reached_end = None;
+        let wanted = space_left.min(self.bytes_left);
+        let allowed = match (is_response_empty, self.polled.batches.is_empty()) {
+            (true, _) => u64::MAX,
+            (false, true) => space_left,
+            (false, false) => wanted,
+        };
+        if allowed == 0 || self.polled.is_redirected() {
+            self.record_offsets();
+            return Ok(0);
+        }
+        let Visible { entries, next_offset, aborted, .. } = self.read_past_gaps(wanted)?;
+        if let Some(first) = entries.first().filter(|_| may_cut && is_response_empty)
+            && let Some((part, next_offset)) = excerpt(&first.payload, self.next_offset, space_left)
+        {
+            let bytes = part.len() as u64;
+            self.advance(next_offset, bytes, aborted);
+            self.polled.batches.push(part);
+            return Ok(bytes);
+        }
+        let bytes: u64 = entries.iter().map(|entry| entry.payload.len() as u64).sum();
+        if bytes > allowed {
+            return Ok(0);
+        }
+        self.advance(next_offset, bytes, aborted);
+        self.polled.batches.extend(entries.into_iter().map(|entry| entry.payload));
+        // A position beyond the high watermark has to be validated again by the next poll.
+        let is_at_end = self.is_caught_up() && next_offset <= self.polled.offsets.high_watermark;
+        self.polled.reached_end = is_at_end.then_some(next_offset);
+        Ok(bytes)
+    }
+
+    /// Reads the next batches, and records the offsets that the read saw. An empty response cannot
+    /// move the client's position, so the result is empty only at the end.
+    fn read_past_gaps(&mut self, bytes_max: u64) -> Result<Visible, BrokerError> {
+        self.polled.offsets.log_start_offset = self.handle.log_start_offset();
+        loop {
+            let from = self.next_offset;
+            let read = self.handle.read_visible(from, bytes_max, self.source, self.visibility)?;
+            self.polled.offsets.high_watermark = read.high_watermark;
+            self.polled.offsets.stable_offset = read.stable_offset;
+            if !read.entries.is_empty() || read.next_offset == from {
+                return Ok(read);
+            }
+            self.next_offset = read.next_offset;
+        }
+    }
+
+    /// Accounts for batches that end at `next_offset`, with the transactions that their read found.
+    fn advance(&mut self, next_offset: u64, bytes: u64, aborted: Vec<AbortedTransaction>) {
+        self.next_offset = next_offset;
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        if aborted.is_empty() {
+            return;
+        }
+        // A transaction may overlap several reads of one response.
+        let all = &mut self.polled.aborted;
+        all.extend(aborted.into_iter().filter(|it| it.first_offset < next_offset));
+        all.sort_by_key(|it| it.first_offset);
+        all.dedup_by_key(|it| it.first_offset);
+    }
+}

@@ -13,11 +13,11 @@ mod plots;
 pub(crate) mod queues;
 mod rabbitmq;
 mod rabbitmq_stream;
+mod ratios;
 mod redis;
 mod stock;
 mod syncs;
 mod table;
-mod targets;
 mod tonic_limit;
 
 use std::collections::BTreeSet;

@@ -6,7 +6,7 @@ use anyhow::ensure;
 
 use super::stock::StockClient::{self, Java, Librdkafka};
 
-/// The names of the sides that the plan and the targets refer to.
+/// The names of the sides that the plan and the ratios refer to.
 pub(super) mod side {
     pub(crate) const GRPC: &str = "highwater-1 quorum-fsync";
     pub(crate) const LISTENER: &str = "highwater-1 over Kafka's protocol";

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::plan::side;
-use super::{Side, Workload, targets};
+use super::{Side, Workload, ratios};
 use crate::latency::Percentiles;
 use crate::report::{Machine, RunResult};
 
@@ -413,7 +413,7 @@ fn is_synced(measurement: &Measurement) -> bool {
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        targets::write(f, self)?;
+        ratios::write(f, self)?;
         for (number, workload) in self.workloads().iter().enumerate() {
             let gap = if number == 0 { "" } else { "\n" };
             writeln!(f, "{gap}### {workload}\n\n{}\n", self.conditions(workload))?;

@@ -79,6 +79,12 @@ pub(crate) struct CompareArgs {
     /// sides.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Run only the side with this name, as the results print it.
+    #[arg(long)]
+    only_side: Option<String>,
+    /// How long the cold round publishes, in seconds. Default: at least --seconds.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=600))]
+    cold_seconds: Option<u64>,
     /// Output directory for results.json, results.md and the plots.
     #[arg(long, default_value = "compare-results")]
     out: PathBuf,
@@ -169,6 +175,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
     let sides = connect(args, &producers).await?;
     let runs = |workload: &Workload, side: &dyn Side| {
         side.supports(workload)
+            && args.only_side.as_deref().is_none_or(|name| name == side.name())
             && (!args.only.is_empty() || workload.runs_by_default_on(side.name()))
     };
     ensure!(
@@ -196,7 +203,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
             for served @ (side, _) in turns {
                 wait_until_idle(&all).await;
                 let begin = format!("round {round} {:<22} {:<44}", workload.name, side.name());
-                match measure_once(served, workload, &producers, args.seconds, round).await {
+                match measure_once(served, workload, &producers, args, round).await {
                     Ok(measurement) => {
                         eprintln!("{begin} {measurement}");
                         table.add(measurement, &args.note);
@@ -256,11 +263,15 @@ async fn measure_once(
     (side, server): &ServedSide<'_>,
     workload: &Workload,
     producers: &StockProducers,
-    seconds: u64,
+    args: &CompareArgs,
     round: u32,
 ) -> anyhow::Result<Measurement> {
-    let time = Duration::from_secs(seconds);
-    let time = if round == 0 { workload.cold_round_time(side.name(), time) } else { time };
+    let time = Duration::from_secs(args.seconds);
+    let time = match (round, args.cold_seconds) {
+        (0, Some(seconds)) => Duration::from_secs(seconds),
+        (0, None) => workload.cold_round_time(side.name(), time),
+        _ => time,
+    };
     let scrape = async || match server.and_then(|server| server.metrics_address.as_ref()) {
         Some(address) => SyncCounters::scrape(address).await.map(Some),
         None => Ok(None),

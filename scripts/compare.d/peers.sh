@@ -50,6 +50,16 @@ run_beside() {
     disown
 }
 
+# Starts a cluster of broker binary $1, with the node IDs that follow.
+start_highwater() {
+    local folder=$work/bin$2
+    mkdir "$folder"
+    ln -s "$(realpath "$1")" "$folder/broker"
+    nodes=("${@:2}")
+    bin=$folder start_all
+    wait_healthy
+}
+
 # Starts $2 servers as setting $1 that sync as $3 says.
 start_nats() {
     local setting=$1 count=$2 sync=$3 node ports=() routes=() addresses=() pids=() port config

@@ -1,14 +1,22 @@
 //! Acknowledges entries before they are synced, for `acks` of `leader` and `quorum`.
+//!
+//! Such entries must survive a killed process, but a partition's log buffers small appends. Every
+//! early acknowledgement therefore flushes the log first.
 
-use super::{AppendedAck, Core, Effects};
+use highwater_storage::StorageError;
+
+use super::waiters::Waiter;
+use super::{AppendedAck, Core, CoreResponse, Effects};
+use crate::error::BrokerError;
 
 impl Core {
     /// Acknowledges appended entries before their fsync, if the leader requested it.
-    pub(super) fn report_appended(&mut self, effects: &mut Effects) {
-        let Some(request) = self.wants_appended.take() else { return };
+    pub(super) fn report_appended(&mut self, effects: &mut Effects) -> Result<(), StorageError> {
+        let Some(request) = self.wants_appended.take() else { return Ok(()) };
         let raft = &self.raw.raft;
         let has_entry = self.log.reader().term(request.index) == Some(request.entry_term);
         if raft.term == request.leader_term && raft.leader_id != 0 && has_entry {
+            self.log.flush()?;
             effects.appended.push(AppendedAck {
                 group_id: self.group,
                 from_replica: self.replica,
@@ -17,6 +25,7 @@ impl Core {
                 index: request.index,
             });
         }
+        Ok(())
     }
 
     /// Records that a follower has appended entries, which it may not have fsynced yet.
@@ -56,6 +65,106 @@ impl Core {
         // A joint configuration needs a majority of both halves. An empty outgoing half yields
         // `u64::MAX`.
         let index = quorum_index(&members.voters).min(quorum_index(&members.voters_outgoing));
-        self.waiters.acknowledge_quorum(index, effects);
+        if self.flush_or_quarantine(effects) {
+            self.waiters.acknowledge_quorum(index, effects);
+        }
+    }
+
+    /// Acknowledges an `acks=leader` batch that is in the log.
+    pub(super) fn acknowledge_appended(&mut self, waiter: Waiter, effects: &mut Effects) {
+        let response = match self.flush_or_quarantine(effects) {
+            true => Ok(CoreResponse::Appended(waiter.appended)),
+            false => Err(BrokerError::OutcomeUnknown {
+                why: "the replica was quarantined while the batch was appended",
+            }),
+        };
+        effects.responses.push((waiter.token, response));
+    }
+
+    /// Flushes the log. Returns false if the replica is quarantined.
+    fn flush_or_quarantine(&mut self, effects: &mut Effects) -> bool {
+        if self.quarantined.is_none()
+            && let Err(error) = self.log.flush()
+        {
+            self.quarantine(format!("the log cannot be written: {error}"));
+            self.advance(effects);
+        }
+        self.quarantined.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
+    use highwater_proto::v1::Acks;
+    use highwater_storage::SimOp;
+
+    use super::*;
+    use crate::replica::core::test_group::Group;
+    use crate::replica::core::{Conditions, Proposal, ProposalBody};
+
+    const VALUE: &[u8] = b"a value that survives kill -9";
+
+    /// Returns a group whose logs buffer their appends, and its leader.
+    fn buffering_group() -> (Group, u64) {
+        let mut group = Group::new();
+        group.restarts_with_journal = true;
+        (1..=3).for_each(|replica| group.crash(replica));
+        group.run(|group| group.leader().is_some());
+        let leader = group.leader().unwrap();
+        (group, leader)
+    }
+
+    /// Proposes the same idempotent batch on every call, and neither syncs nor sends anything.
+    fn propose(group: &mut Group, leader: u64, acks: Acks) -> Effects {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(1, None, Some(VALUE), &[]).unwrap();
+        builder.set_producer(1, 0, 0);
+        let batch = builder.build().unwrap();
+        let header = BatchHeader::read(&batch).unwrap();
+        let body = ProposalBody::Batch { batch, header, acks, conditions: Conditions::default() };
+        let (token, mut effects) = (group.next_token(), Effects::default());
+        group.core_mut(leader).propose(vec![Proposal { token, body }], 1, &mut effects);
+        effects
+    }
+
+    #[test]
+    fn leader_flushes_before_acknowledging_a_batch_or_its_duplicate() {
+        for is_duplicate in [false, true] {
+            let (mut group, leader) = buffering_group();
+            if is_duplicate {
+                propose(&mut group, leader, Acks::QuorumFsync);
+                assert!(!group.has_written(leader, VALUE), "the original is buffered");
+            }
+            let responses = propose(&mut group, leader, Acks::Leader).responses;
+            let [(_, Ok(CoreResponse::Appended(appended)))] = responses[..] else {
+                panic!("{responses:?}")
+            };
+            assert_eq!(appended.duplicate, is_duplicate);
+            assert!(group.has_written(leader, VALUE));
+        }
+    }
+
+    #[test]
+    fn majority_flushes_before_a_quorum_acknowledgement() {
+        let (mut group, leader) = buffering_group();
+        let append = propose(&mut group, leader, Acks::Quorum).messages.remove(0);
+        let (follower, mut effects) = (append.message.to, Effects::default());
+        group.core_mut(follower).step(append.message, append.wants_appended, &mut effects).unwrap();
+        let ack = effects.appended.remove(0);
+        group.core_mut(leader).peer_appended(&ack, &mut effects);
+        assert!(matches!(effects.responses[..], [(_, Ok(_))]));
+        assert!(group.has_written(leader, VALUE) && group.has_written(follower, VALUE));
+    }
+
+    #[test]
+    fn failed_flush_fails_the_batch_and_quarantines_the_replica() {
+        for acks in [Acks::Leader, Acks::Quorum] {
+            let (mut group, leader) = buffering_group();
+            group.members[&leader].disk.fail_next(SimOp::Write, std::io::ErrorKind::Other);
+            let responses = propose(&mut group, leader, acks).responses;
+            assert!(matches!(responses[..], [(_, Err(BrokerError::OutcomeUnknown { .. }))]));
+            assert!(group.core(leader).quarantined().is_some());
+        }
     }
 }

@@ -202,6 +202,7 @@ impl Core {
             None => Log::open(disk, &config.dir, config.log, floor)?,
         };
         tracing::debug!(group = state.group_id, ?report, "log recovered");
+        log.set_write_behind(config.machine.is_none());
         let compacted = Compacted::open(Arc::clone(&config.disk), &config.dir, open_sealed)?;
         align_with_compacted(&mut log, &compacted, &files)?;
         if state.highest_replica_id == 0 {

@@ -107,6 +107,12 @@ impl Core {
         draft: &mut Draft,
         effects: &mut Effects,
     ) -> Result<(), BrokerError> {
+        // Writing an earlier proposal may have failed.
+        if self.quarantined.is_some() {
+            return Err(BrokerError::OutcomeUnknown {
+                why: "the replica was quarantined while earlier batches were appended",
+            });
+        }
         let token = proposal.token;
         let needed = proposal.body.required_feature_level();
         check_feature_level("this", needed, self.feature_level)?;
@@ -449,8 +455,10 @@ impl Core {
         if index > self.log.last_index() {
             // The original is in this draft, so both succeed or fail together.
             draft.waiters.push(waiter);
-        } else if index <= self.committed || acks == Acks::Leader {
+        } else if index <= self.committed {
             effects.responses.push((token, Ok(CoreResponse::Appended(appended))));
+        } else if acks == Acks::Leader {
+            self.acknowledge_appended(waiter, effects);
         } else {
             self.waiters.insert(waiter);
         }
@@ -511,13 +519,7 @@ impl Core {
         }
         // The entries are in the log only now, so `acks=leader` cannot be acknowledged earlier.
         for waiter in at_append {
-            let response = match &self.quarantined {
-                None => Ok(CoreResponse::Appended(waiter.appended)),
-                Some(_) => Err(BrokerError::OutcomeUnknown {
-                    why: "the replica was quarantined while the batch was appended",
-                }),
-            };
-            effects.responses.push((waiter.token, response));
+            self.acknowledge_appended(waiter, effects);
         }
         self.acknowledge_quorum(effects);
         Ok(())

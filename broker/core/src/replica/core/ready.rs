@@ -82,7 +82,7 @@ impl Core {
         if !entries.is_empty() {
             self.append(&entries, effects)?;
         }
-        self.report_appended(effects);
+        self.report_appended(effects)?;
 
         let wants_appended = self.waiters.has_quorum_waiters();
         let mut leader_messages = ready.take_messages();

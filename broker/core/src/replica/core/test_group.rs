@@ -10,7 +10,7 @@ use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
 use highwater_proto::internal::Quiesce;
 use highwater_proto::v1::Acks;
 use highwater_storage::{
-    Disk, DiskReserve, HardStateJournal, LogOptions, SimDisk, StagedCompaction,
+    Disk, DiskReserve, HardStateJournal, JournaledDisk, LogOptions, SimDisk, StagedCompaction,
 };
 use raft::eraftpb::{Message, MessageType};
 
@@ -23,7 +23,7 @@ const DIR: &str = "/data/groups/7";
 
 pub(super) struct Member {
     pub(super) core: Core,
-    disk: SimDisk,
+    pub(super) disk: SimDisk,
     journal: HardStateJournal,
 }
 
@@ -42,6 +42,8 @@ pub(super) struct Group {
     pub(super) sent: Vec<MessageType>,
     /// How many snapshots came with compacted segments.
     pub(super) compacted_transfers: u64,
+    /// Restarted replicas have a journal of appends, as on a real node.
+    pub(super) restarts_with_journal: bool,
     /// Restarts so far.
     boots: u64,
     sleep_after_ticks: u32,
@@ -70,6 +72,7 @@ impl Group {
             lose: None,
             sent: Vec::new(),
             compacted_transfers: 0,
+            restarts_with_journal: false,
             boots: 0,
             sleep_after_ticks,
         };
@@ -122,7 +125,10 @@ impl Group {
             HardStateJournal::open(Arc::new(disk.clone()), Path::new("/data")).unwrap();
         // Vary the seed, or the same replica would win every election.
         self.boots += 1;
-        let config = config(&disk, replica + 100 * self.boots, self.sleep_after_ticks);
+        let mut config = config(&disk, replica + 100 * self.boots, self.sleep_after_ticks);
+        if self.restarts_with_journal {
+            config.disk = Arc::new(JournaledDisk::open(config.disk, Path::new("/data")).unwrap());
+        }
         let core = Core::open(config, saved.get(&key).copied()).unwrap().unwrap();
         self.start(replica, disk, core);
     }
@@ -237,6 +243,20 @@ impl Group {
 
     pub(super) fn core(&self, replica: u64) -> &Core {
         &self.members[&replica].core
+    }
+
+    pub(super) fn core_mut(&mut self, replica: u64) -> &mut Core {
+        &mut self.members.get_mut(&replica).unwrap().core
+    }
+
+    /// Whether one of a replica's files contains `bytes`, not counting the buffers of its process.
+    pub(super) fn has_written(&self, replica: u64, bytes: &[u8]) -> bool {
+        let (disk, dir) = (&self.members[&replica].disk, Path::new(DIR));
+        let names = disk.list(dir).unwrap();
+        names.iter().filter_map(|name| disk.open(&dir.join(name), 0).ok()).any(|file| {
+            let contents = file.read(0, usize::try_from(file.len()).unwrap()).unwrap();
+            contents.windows(bytes.len()).any(|window| window == bytes)
+        })
     }
 
     /// Returns the leader among the connected replicas, once it has committed in its term.

@@ -106,7 +106,7 @@ impl LogTail {
         self.get(index).map(|entry| entry.end_offset)
     }
 
-    /// Returns empty entries to apply in place of `indexes`, if all of those are remembered batches.
+    /// Returns empty entries to apply in place of `indexes`, if all are remembered batches.
     pub(crate) fn batch_placeholders(&self, indexes: Range<u64>) -> Option<Vec<Entry>> {
         let placeholder = |index| {
             let term = self.get(index).filter(|entry| entry.is_batch)?.term;

@@ -113,6 +113,9 @@ pub(crate) struct Driver {
     /// re-created.
     restarted: BTreeSet<u32>,
     cursors: BTreeMap<u32, Cursor>,
+    /// Whether a cursor may lack a stream or have a deadline. While it is false, a batch costs the
+    /// same for any number of partitions.
+    must_scan_cursors: bool,
     leaders: Vec<Option<Leader>>,
     streams: HashMap<u64, BrokerStream>,
     by_address: HashMap<Arc<str>, u64>,
@@ -166,6 +169,7 @@ impl Driver {
             topic_id: view.id.clone(),
             restarted: BTreeSet::new(),
             cursors,
+            must_scan_cursors: true,
             leaders: Vec::new(),
             streams: HashMap::new(),
             by_address: HashMap::new(),
@@ -199,6 +203,7 @@ impl Driver {
                     for (stream, event) in events.drain(..) {
                         self.on_stream_event(stream, event);
                     }
+                    continue;
                 }
                 command = self.commands.recv() => match command {
                     Some(Command::Seek(seek)) => self.on_seek(&seek),
@@ -208,9 +213,10 @@ impl Driver {
                 },
                 result = self.refresher.next_result() => self.on_metadata(result),
                 Some(validated) = self.validations.in_flight.next() => self.on_validated(validated),
-                () = budget.wake.notified() => {}
+                () = budget.wake.notified() => continue,
                 () = alarm.until(wake) => {}
             }
+            self.must_scan_cursors = true;
         }
     }
 
@@ -219,9 +225,14 @@ impl Driver {
     fn tick(&mut self) -> Option<Instant> {
         let now = self.client.shared.env.now();
         let mut wake = self.drop_unresponsive_streams(now);
-        wake = earliest(wake, self.retry_rack_replicas(now));
-        wake = earliest(wake, self.attach(now));
-        wake = earliest(wake, self.report_stalled(now));
+        if self.must_scan_cursors {
+            let mut deadline = self.retry_rack_replicas(now);
+            deadline = earliest(deadline, self.attach(now));
+            deadline = earliest(deadline, self.report_stalled(now));
+            let lacks_stream = |cursor: &Cursor| cursor.is_readable() && cursor.stream.is_none();
+            self.must_scan_cursors = deadline.is_some() || self.cursors.values().any(lacks_stream);
+            wake = earliest(wake, deadline);
+        }
         self.grant_credit();
         if self.resolved.is_some()
             && self.cursors.values().all(Cursor::is_resolved)
@@ -276,6 +287,7 @@ impl Driver {
     /// Falls back to the leaders for the partitions that a silent stream reads from rack-local
     /// replicas.
     fn fall_back_to_leaders(&mut self, stream: u64, now: Instant) {
+        self.must_scan_cursors = true;
         let until = now + self.client.shared.config.metadata_age_max;
         let Some(broker) = self.streams.get(&stream) else { return };
         for (number, cursor) in &mut self.cursors {
@@ -422,6 +434,7 @@ impl Driver {
         let Some(broker) = self.streams.get_mut(&stream) else { return };
         broker.last_received = now;
         broker.last_refresh_at = None;
+        self.must_scan_cursors |= !matches!(event, StreamEvent::Message(Response::Batch(_)));
         match event {
             StreamEvent::Opened => broker.is_open = true,
             StreamEvent::Message(Response::Assigned(assigned)) => {
@@ -494,6 +507,7 @@ impl Driver {
             return;
         }
         if let Some(epoch) = cursor.suspect_epoch(&batch) {
+            self.must_scan_cursors = true;
             self.validate(number, Trigger::Epoch(epoch));
             return;
         }
@@ -646,6 +660,7 @@ impl Driver {
 
     /// Drops a stream. Its partitions resume from their positions on another.
     fn drop_stream(&mut self, stream: u64, refusal: &Refusal) {
+        self.must_scan_cursors = true;
         let Some(broker) = self.streams.remove(&stream) else { return };
         tracing::debug!(address = %broker.address, %refusal, "subscribe stream lost");
         if self.by_address.get(&broker.address) == Some(&stream) {

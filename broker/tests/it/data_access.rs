@@ -7,6 +7,7 @@ use tonic::{Code, Request};
 
 use crate::access::{PASSWORD, SecuredBroker};
 use crate::harness::*;
+use crate::kafka::fetching::sessions::SessionConsumer;
 use crate::kafka::{KafkaConnection, produce};
 use crate::web;
 
@@ -118,6 +119,22 @@ async fn long_polls_fail_when_the_permission_is_revoked() {
     if let Some(response) = kafka {
         assert_eq!(response.responses[0].partitions[0].error_code, TOPIC_AUTHORIZATION_FAILED);
     }
+}
+
+#[tokio::test]
+async fn fetch_session_serves_only_its_owner_and_only_while_it_is_permitted() {
+    const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
+    let secured = SecuredBroker::start().await;
+    secured.user("billing", &["consume topic orders"]).await;
+    secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
+    let mut consumer = SessionConsumer::new(kafka_as(&secured, "billing").await, 1);
+    assert_eq!(consumer.fetch().await[&0].error_code, 0);
+    consumer.connection = kafka_as(&secured, "ada").await;
+    assert_eq!(consumer.send().await.error_code, FETCH_SESSION_ID_NOT_FOUND);
+    let permission = "consume topic orders".parse().unwrap();
+    secured.local.admin().withdraw("billing", &permission).await.unwrap();
+    consumer.connection = kafka_as(&secured, "billing").await;
+    assert_eq!(consumer.fetch().await[&0].error_code, TOPIC_AUTHORIZATION_FAILED);
 }
 
 #[tokio::test]

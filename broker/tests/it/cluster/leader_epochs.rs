@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
 use super::nodes::*;
 use super::publisher::publish_each;
 use crate::harness::*;
+use crate::kafka::fetching::sessions::SessionConsumer;
 use crate::kafka::fetching::{at, base_offsets};
 use crate::kafka::{KafkaConnection, text};
 
@@ -112,4 +113,16 @@ async fn follower_serves_only_clients_that_know_the_current_epoch() {
     for epoch in [-1, old, new + 1] {
         assert_eq!(fetch(epoch).await.error_code, NOT_LEADER_OR_FOLLOWER, "{epoch}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_change_ends_the_wait_of_an_idle_fetch_session() {
+    let cluster = Transferred::start().await;
+    let mut consumer = SessionConsumer::new(cluster.connect(cluster.current.0).await, 1);
+    let end = consumer.fetch().await[&0].high_watermark;
+    consumer.positions.insert(0, end);
+    consumer.request.max_wait_ms = 60_000;
+    let transfer = cluster.nodes.transfer("orders", 0, cluster.former.0);
+    let (found, _) = tokio::join!(consumer.fetch(), transfer);
+    assert_eq!(found[&0].error_code, NOT_LEADER_OR_FOLLOWER);
 }

@@ -1,5 +1,7 @@
 //! Kafka's Fetch API: long polling, size limits and the validation of every partition's offset.
 
+pub(crate) mod sessions;
+
 use super::*;
 
 /// Longer than a test waits for a response, so a fetch that waits fails the test.

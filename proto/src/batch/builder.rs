@@ -9,10 +9,6 @@ use super::{
     codec, varint,
 };
 
-/// The maximum size of the fields before a record's key: length, attributes, two deltas, key
-/// length.
-const PREFIX_BYTES_MAX: usize = 5 + 1 + 10 + 5 + 5;
-
 /// A reusable builder that encodes records into batches.
 ///
 /// Invariants: `buffer` is empty while there are no records. Otherwise it holds space for the
@@ -138,7 +134,12 @@ impl BatchBuilder {
         }
         self.max_timestamp_ms = self.max_timestamp_ms.max(timestamp_ms);
         self.buffer.reserve(record_bytes);
-        self.write_prefix(length(body_bytes), timestamp_delta, offset_delta, key);
+        self.write_varint(length(body_bytes));
+        // Record attributes are unused.
+        self.buffer.push(0);
+        self.write_varint(timestamp_delta);
+        self.write_varint(offset_delta);
+        self.write_nullable(key);
         self.write_nullable(value);
         self.write_varint(length(headers.len()));
         for &(key, value) in headers {
@@ -178,40 +179,16 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Writes a record's fields up to and including its key.
-    #[inline]
-    fn write_prefix(
-        &mut self,
-        body_bytes: i64,
-        timestamp_delta: i64,
-        offset_delta: i64,
-        key: Option<&[u8]>,
-    ) {
-        let mut prefix = [0; PREFIX_BYTES_MAX];
-        let mut at = varint::write(body_bytes, &mut prefix);
-        // Record attributes are unused, and stay zero.
-        at += 1;
-        at += varint::write(timestamp_delta, &mut prefix[at..]);
-        at += varint::write(offset_delta, &mut prefix[at..]);
-        at += varint::write(key.map_or(-1, |key| length(key.len())), &mut prefix[at..]);
-        self.buffer.extend_from_slice(&prefix[..at]);
-        self.buffer.extend_from_slice(key.unwrap_or_default());
-    }
-
-    #[inline]
+    #[inline(always)]
     fn write_nullable(&mut self, bytes: Option<&[u8]>) {
-        self.write_varint(bytes.map_or(-1, |bytes| length(bytes.len())));
-        self.buffer.extend_from_slice(bytes.unwrap_or_default());
+        let Some(bytes) = bytes else { return self.write_varint(-1) };
+        self.write_varint(length(bytes.len()));
+        self.buffer.extend_from_slice(bytes);
     }
 
-    #[inline]
+    #[inline(always)]
     fn write_varint(&mut self, value: i64) {
-        let mut encoded = [0; 10];
-        match varint::write(value, &mut encoded) {
-            // The common case needs no call of `memcpy`.
-            1 => self.buffer.push(encoded[0]),
-            bytes => self.buffer.extend_from_slice(&encoded[..bytes]),
-        }
+        varint::push(value, &mut self.buffer);
     }
 
     /// Returns the uncompressed size including the header, an upper bound on the built batch's

@@ -162,13 +162,10 @@ impl RawRecord<'_> {
         let offset_delta = i64::from(self.offset_delta);
         let body =
             1 + varint::encoded_len(delta) + varint::encoded_len(offset_delta) + self.payload.len();
-        let mut prefix = [0; 5 + 1 + 10 + 5];
-        let mut at = varint::write(i64::try_from(body).unwrap_or(i64::MAX), &mut prefix);
-        prefix[at] = self.attributes;
-        at += 1;
-        at += varint::write(delta, &mut prefix[at..]);
-        at += varint::write(offset_delta, &mut prefix[at..]);
-        out.extend_from_slice(&prefix[..at]);
+        varint::push(i64::try_from(body).unwrap_or(i64::MAX), out);
+        out.push(self.attributes);
+        varint::push(delta, out);
+        varint::push(offset_delta, out);
         out.extend_from_slice(self.payload);
     }
 }

@@ -242,9 +242,7 @@ impl RecordWriter {
 
     /// Writes a varint, followed by `bytes`.
     fn write(&mut self, number: i64, bytes: &[u8]) {
-        let mut encoded = [0; 10];
-        let encoded_len = varint::write(number, &mut encoded);
-        self.encoded.put_slice(&encoded[..encoded_len]);
+        varint::push(number, &mut self.encoded);
         self.encoded.put_slice(bytes);
     }
 

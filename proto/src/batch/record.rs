@@ -112,7 +112,7 @@ fn read_header<'a>(body: &mut Cursor<'a>) -> Result<(&'a [u8], Option<&'a [u8]>)
 }
 
 /// Reads a varint length and that many bytes. A length of -1 means null.
-#[inline]
+#[inline(always)]
 fn nullable<'a>(body: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, Problem> {
     match body.varint()? {
         -1 => Ok(None),

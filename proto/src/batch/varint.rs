@@ -24,12 +24,14 @@ impl<'a> Cursor<'a> {
         self.rest
     }
 
+    #[inline]
     pub(super) fn byte(&mut self) -> Result<u8, Problem> {
         let (&first, rest) = self.rest.split_first().ok_or(ENDS_EARLY)?;
         self.rest = rest;
         Ok(first)
     }
 
+    #[inline]
     pub(super) fn take(&mut self, bytes: usize) -> Result<&'a [u8], Problem> {
         let (taken, rest) = self.rest.split_at_checked(bytes).ok_or(ENDS_EARLY)?;
         self.rest = rest;
@@ -37,27 +39,37 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a signed 32-bit varint of at most five bytes.
-    #[inline]
+    #[inline(always)]
     pub(super) fn varint(&mut self) -> Result<i32, Problem> {
         let raw = u32::try_from(self.unsigned(5)?).map_err(|_| BAD_VARINT)?;
         Ok((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
     }
 
     /// Reads a signed 64-bit varint of at most ten bytes.
-    #[inline]
+    #[inline(always)]
     pub(super) fn varlong(&mut self) -> Result<i64, Problem> {
         let raw = self.unsigned(10)?;
         Ok((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
     }
 
-    #[inline]
+    #[inline(always)]
     fn unsigned(&mut self, bytes_max: u32) -> Result<u64, Problem> {
-        let first = self.byte()?;
-        if first < 0x80 {
-            return Ok(u64::from(first));
-        }
-        let mut value = u64::from(first & 0x7f);
-        for position in 1..bytes_max {
+        // Nearly all varints in small records have one or two bytes.
+        let (value, rest) = match self.rest {
+            [low @ 0..=0x7f, rest @ ..] => (u64::from(*low), rest),
+            [low, high @ 0..=0x7f, rest @ ..] => {
+                (u64::from(low & 0x7f) | (u64::from(*high) << 7), rest)
+            }
+            _ => self.long_unsigned(bytes_max)?,
+        };
+        self.rest = rest;
+        Ok(value)
+    }
+
+    /// Returns a varint of any length, and the bytes after it.
+    fn long_unsigned(mut self, bytes_max: u32) -> Result<(u64, &'a [u8]), Problem> {
+        let mut value = 0;
+        for position in 0..bytes_max {
             let byte = self.byte()?;
             let part = u64::from(byte & 0x7f);
             let shift = 7 * position;
@@ -67,7 +79,7 @@ impl<'a> Cursor<'a> {
             }
             value |= part << shift;
             if byte < 0x80 {
-                return Ok(value);
+                return Ok((value, self.rest));
             }
         }
         Err(BAD_VARINT)
@@ -88,19 +100,15 @@ pub(super) fn encoded_len(value: i64) -> usize {
     bits.div_ceil(7) as usize
 }
 
-/// Writes `value` to the start of `out` and returns its encoded size. `out` must be large enough;
-/// ten bytes always suffice.
-#[inline]
-pub(super) fn write(value: i64, out: &mut [u8]) -> usize {
+/// Appends `value` byte by byte, which for so few bytes is faster than a call of `memcpy`.
+#[inline(always)]
+pub(super) fn push(value: i64, out: &mut Vec<u8>) {
     let mut rest = zigzag(value);
-    let mut at = 0;
     while rest >= 0x80 {
-        out[at] = (rest & 0x7f) as u8 | 0x80;
+        out.push((rest & 0x7f) as u8 | 0x80);
         rest >>= 7;
-        at += 1;
     }
-    out[at] = (rest & 0x7f) as u8;
-    at + 1
+    out.push((rest & 0x7f) as u8);
 }
 
 #[cfg(test)]
@@ -115,8 +123,9 @@ mod tests {
             values.extend([1_i64 << shift, -(1_i64 << shift), (1_i64 << shift) - 1]);
         }
         for value in values {
-            let mut buffer = [0; 10];
-            let written = write(value, &mut buffer);
+            let mut buffer = Vec::new();
+            push(value, &mut buffer);
+            let written = buffer.len();
             assert_eq!(written, encoded_len(value), "{value}");
             let mut cursor = Cursor::new(&buffer[..written]);
             assert_eq!(cursor.varlong(), Ok(value));

@@ -15,6 +15,8 @@ use crate::record::Record;
 /// The approximate encoding overhead of a record. It is the minimum that a record counts towards
 /// `unacked_bytes_max`.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 24;
+/// The most headers that are encoded without an allocation. Those of a typed event fit.
+const INLINE_HEADERS_MAX: usize = 12;
 
 /// A batch under construction or waiting to be sent.
 #[derive(Debug)]
@@ -29,6 +31,22 @@ pub(crate) struct QueuedBatch {
     pub(crate) since: Instant,
     /// Set for an atomic batch.
     pub(crate) terms: Option<Box<BatchTerms>>,
+}
+
+impl QueuedBatch {
+    /// Appends an event. The batch is unchanged after an error.
+    #[inline]
+    pub(crate) fn push(
+        &mut self,
+        record: &Record,
+        timestamp_ms: i64,
+        cost: usize,
+    ) -> Result<Ticket, BatchError> {
+        let index = self.builder.record_count();
+        encode_record(&mut self.builder, record, timestamp_ms)?;
+        self.cost += cost;
+        Ok(Ticket::new(Arc::clone(&self.completion), index))
+    }
 }
 
 /// The batches of one partition that have not been sent, oldest first: `sealed`, then `open`.
@@ -84,34 +102,18 @@ impl BatchQueue {
         limits: &Limits,
         new_batch: impl FnOnce() -> (u64, Instant),
     ) -> Result<PushResult, BatchError> {
-        let headers: Vec<(&str, Option<&[u8]>)> =
-            record.headers.iter().map(|header| (&*header.key, header.value.as_deref())).collect();
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        let mut wake = false;
-        if let Some(open) = &mut self.open {
-            let full = open.builder.estimated_bytes() + cost > limits.batch_bytes_max;
-            let pushed = match full {
-                true => Err(None),
-                false => open.builder.push(timestamp_ms, key, value, &headers).map_err(Some),
-            };
-            match pushed {
-                Ok(()) => {
-                    open.cost += cost;
-                    let index = open.builder.record_count() - 1;
-                    let ticket = Ticket::new(open.completion.clone(), index);
-                    return Ok(PushResult { ticket, opened: None, wake: false });
-                }
-                Err(Some(error)) if !fits_a_new_batch(&error) => return Err(error),
-                Err(_full) => {
-                    self.seal();
-                    wake = true;
-                }
+        if let Some(open) = self.open_with_room(cost, limits.batch_bytes_max) {
+            match open.push(record, timestamp_ms, cost) {
+                Ok(ticket) => return Ok(PushResult { ticket, opened: None, wake: false }),
+                Err(error) if !fits_a_new_batch(&error) => return Err(error),
+                Err(_full) => {}
             }
         }
+        let mut wake = self.seal();
         let fresh_builder = || BatchBuilder::with_capacity(limits.compression, self.capacity_bytes);
         let mut builder = self.spare.take().unwrap_or_else(fresh_builder);
         builder.set_topic_limits(BatchLimits::for_records(limits.record_bytes_max));
-        if let Err(error) = builder.push(timestamp_ms, key, value, &headers) {
+        if let Err(error) = encode_record(&mut builder, record, timestamp_ms) {
             self.spare = Some(builder);
             return Err(error);
         }
@@ -122,6 +124,15 @@ impl BatchQueue {
         let opened = Some(completion.clone());
         self.open = Some(QueuedBatch { id, builder, completion, cost, since, terms: None });
         Ok(PushResult { ticket, opened, wake })
+    }
+
+    /// Returns the open batch, unless an event of this cost would take it beyond `bytes_max`.
+    pub(crate) fn open_with_room(
+        &mut self,
+        cost: usize,
+        bytes_max: usize,
+    ) -> Option<&mut QueuedBatch> {
+        self.open.as_mut().filter(|open| open.builder.estimated_bytes() + cost <= bytes_max)
     }
 
     /// Appends a batch that no event may join.
@@ -186,6 +197,26 @@ impl BatchQueue {
     }
 }
 
+/// Appends a record to a builder.
+#[inline]
+pub(crate) fn encode_record(
+    builder: &mut BatchBuilder,
+    record: &Record,
+    timestamp_ms: i64,
+) -> Result<(), BatchError> {
+    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    let headers = record.headers.iter().map(|it| (it.key.as_str(), it.value.as_deref()));
+    match headers.len() {
+        0 => builder.push(timestamp_ms, key, value, &[]),
+        count @ 1..=INLINE_HEADERS_MAX => {
+            let mut inline = [("", None); INLINE_HEADERS_MAX];
+            inline.iter_mut().zip(headers).for_each(|(slot, header)| *slot = header);
+            builder.push(timestamp_ms, key, value, &inline[..count])
+        }
+        _ => builder.push(timestamp_ms, key, value, &headers.collect::<Vec<_>>()),
+    }
+}
+
 /// Returns whether a record that this batch rejected could fit in an empty one.
 fn fits_a_new_batch(error: &BatchError) -> bool {
     matches!(
@@ -232,6 +263,19 @@ mod tests {
         assert_eq!(batch.builder.record_count(), 2);
         assert_eq!(batch.cost, 201 + 2 * RECORD_OVERHEAD_BYTES);
         assert!(matches!(queue.take(now, Duration::ZERO, true), NextBatch::Nothing));
+    }
+
+    #[test]
+    fn any_number_of_headers_is_encoded_in_order() {
+        for count in [0, 1, INLINE_HEADERS_MAX, INLINE_HEADERS_MAX + 1] {
+            let keys: Vec<_> = (0..count).map(|number| number.to_string()).collect();
+            let record = keys.iter().fold(Record::new("v"), |it, key| it.with_header(key, "h"));
+            let headers: Vec<_> = keys.iter().map(|key| (key.as_str(), Some(&b"h"[..]))).collect();
+            let [mut actual, mut expected] = [Compression::None; 2].map(BatchBuilder::new);
+            encode_record(&mut actual, &record, 5).unwrap();
+            expected.push(5, None, Some(b"v"), &headers).unwrap();
+            assert_eq!(actual.build().unwrap(), expected.build().unwrap());
+        }
     }
 
     #[tokio::test]

@@ -46,6 +46,7 @@ impl Completion {
     }
 
     /// Ends the registered spans, if the outcome is known.
+    #[inline]
     fn end_spans(&self) {
         if let Some(outcome) = self.outcome.get() {
             self.spans.end(outcome.as_ref().map(|ack| (ack.partition, ack.base_offset)));
@@ -54,10 +55,12 @@ impl Completion {
 
     /// Returns the outcome or registers the waker. `slot` holds the caller's index in the waker
     /// list.
+    #[inline]
     fn poll(&self, slot: &mut Option<usize>, context: &mut Context<'_>) -> Poll<&Outcome> {
-        if let Some(outcome) = self.outcome.get() {
-            return Poll::Ready(outcome);
-        }
+        self.outcome.get().map_or_else(|| self.register(slot, context), Poll::Ready)
+    }
+
+    fn register(&self, slot: &mut Option<usize>, context: &Context<'_>) -> Poll<&Outcome> {
         let mut wakers = self.wakers.lock();
         // Check again under the lock: `complete` takes the wakers after setting the outcome.
         if let Some(outcome) = self.outcome.get() {
@@ -107,6 +110,7 @@ impl Ticket {
     }
 
     /// Ends the span when the event's outcome is known.
+    #[inline]
     pub(crate) fn attach_span(&self, span: PublishSpan) {
         self.completion.spans.add(self.index, span);
         // The outcome may already be known.
@@ -114,10 +118,12 @@ impl Ticket {
     }
 
     /// Returns the outcome without waiting, if it is known.
+    #[inline]
     pub fn try_result(&self) -> Option<Result<Ack, SendError>> {
         self.completion.outcome.get().map(|outcome| self.event_result(outcome))
     }
 
+    #[inline]
     fn event_result(&self, outcome: &Outcome) -> Result<Ack, SendError> {
         outcome.as_ref().map_err(Clone::clone).map(|batch| Ack {
             partition: batch.partition,
@@ -133,6 +139,7 @@ impl Ticket {
 impl Future for Ticket {
     type Output = Result<Ack, SendError>;
 
+    #[inline]
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
         match this.completion.poll(&mut this.slot, context) {

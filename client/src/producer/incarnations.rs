@@ -78,10 +78,15 @@ impl Incarnations {
     }
 
     /// Returns the current incarnation, starting a new one if the last has ended.
+    #[inline]
     pub(super) fn current(&self) -> CurrentIncarnation<'_> {
         if !self.first.needs_restart() {
             return CurrentIncarnation::First(&self.first);
         }
+        self.current_after_restart()
+    }
+
+    fn current_after_restart(&self) -> CurrentIncarnation<'_> {
         let is_closed = self.is_closed();
         if let Some(later) = self
             .later

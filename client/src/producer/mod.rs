@@ -11,6 +11,7 @@ mod held;
 mod held_records;
 mod incarnations;
 mod partition;
+mod queue_table;
 mod schedule;
 mod settings;
 mod shared;
@@ -302,7 +303,19 @@ impl Producer {
     pub async fn send(&self, record: impl Into<Record>) -> Result<Ticket, SendError> {
         let mut record = record.into();
         let span = PublishSpan::begin(self.topic(), &mut record);
+        if let Some(ticket) = self.join_open_batch(&record) {
+            ticket.attach_span(span);
+            return Ok(ticket);
+        }
         self.admit(record, span).await
+    }
+
+    /// The fast path of sending, which builds neither a future nor a large `Result`.
+    fn join_open_batch(&self, record: &Record) -> Option<Ticket> {
+        if HeldOutput::current(self.handle.0.client()).is_some() {
+            return None;
+        }
+        self.handle.0.current().join_open_batch(record)
     }
 
     /// Sends a record without adding trace headers. They could push a republished record over the
@@ -371,6 +384,9 @@ impl Producer {
     pub fn try_send(&self, record: impl Into<Record>) -> Result<Ticket, SendError> {
         let mut record = record.into();
         let span = PublishSpan::begin(self.topic(), &mut record);
+        if let Some(ticket) = self.join_open_batch(&record) {
+            return Self::attach_span(span, Ok(ticket));
+        }
         if let Some(output) = HeldOutput::current(self.handle.0.client()) {
             return Self::attach_span(
                 span,
@@ -418,6 +434,7 @@ impl Producer {
     }
 
     /// Returns the topic's name.
+    #[inline]
     pub fn topic(&self) -> &str {
         &self.handle.0.settings().topic
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use highwater_proto::batch::BatchBuilder;
 use highwater_proto::partitioner::partition_for_key;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 use tokio::time::Instant;
 use tonic::Code;
@@ -25,6 +25,7 @@ use crate::producer::accumulator::{
 };
 use crate::producer::completion::{Completion, Outcome, Ticket};
 use crate::producer::failures::Failures;
+use crate::producer::queue_table::QueueTable;
 use crate::producer::settings::Settings;
 use crate::record::Record;
 use crate::topic;
@@ -39,8 +40,7 @@ pub(crate) struct Shared {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
     pub(crate) wake: Notify,
-    /// Indexed by partition. Empty until the topic is known, and never shrinks.
-    queues: RwLock<Vec<Mutex<BatchQueue>>>,
+    queues: QueueTable,
     /// Distinguishes the topic from a later one with the same name.
     topic_id: Mutex<Option<String>>,
     /// Set by `try_send` to make the driver look the topic up.
@@ -74,7 +74,7 @@ impl Shared {
             client,
             wake: Notify::new(),
             throttled_until: Mutex::default(),
-            queues: RwLock::default(),
+            queues: QueueTable::default(),
             topic_id: Mutex::default(),
             is_lookup_requested: AtomicBool::new(false),
             record_bytes_max: AtomicUsize::new(0),
@@ -104,19 +104,14 @@ impl Shared {
         }
         self.is_lookup_requested.store(false, Ordering::Release);
         self.record_bytes_max.store(view.record_bytes_max, Ordering::Relaxed);
-        if self.queues.read().len() < view.leaders.len() {
-            let mut queues = self.queues.write();
-            while queues.len() < view.leaders.len() {
-                queues.push(Mutex::default());
-            }
-        }
+        self.queues.grow_to(view.partitions());
         true
     }
 
     /// Switches to a re-created topic if it has as many partitions, so that keys map the same way.
     /// Returns whether it did.
     pub(crate) fn change_topic(&self, view: &TopicView) -> bool {
-        let fits = self.queues.read().len() == view.leaders.len();
+        let fits = self.queues.len() == view.partitions();
         if fits {
             *self.topic_id.lock() = Some(view.id.clone());
         }
@@ -136,7 +131,7 @@ impl Shared {
     }
 
     fn is_ready(&self) -> bool {
-        !self.queues.read().is_empty()
+        self.queues.len() > 0
     }
 
     /// Looks the topic up, unless it is already known.
@@ -162,7 +157,7 @@ impl Shared {
 
     /// Looks the topic up again if a record names a partition that this producer does not know.
     async fn ensure_partitions(&self, records: &[Record]) -> Result<(), SendError> {
-        let known = self.queues.read().len();
+        let known = self.queues.len() as usize;
         if let Some(view) =
             find_added_partition(&self.client, &self.settings, known, records).await?
         {
@@ -174,7 +169,11 @@ impl Shared {
     /// Returns an event's cost in bytes. It is capped at the whole budget, so that a larger event
     /// can still be admitted alone.
     pub(crate) fn cost_of(&self, record: &Record) -> usize {
-        let cost = record.payload_bytes() + RECORD_OVERHEAD_BYTES;
+        self.cost_of_payload(record.payload_bytes())
+    }
+
+    fn cost_of_payload(&self, bytes: usize) -> usize {
+        let cost = bytes + RECORD_OVERHEAD_BYTES;
         cost.min(self.settings.unacked_bytes_max.max(1)).min(u32::MAX as usize)
     }
 
@@ -231,6 +230,28 @@ impl Shared {
         }
     }
 
+    /// Adds an event to its partition's open batch, which is what happens to most events under
+    /// load. In every other case, including all errors, it changes nothing and returns `None`.
+    pub(crate) fn join_open_batch(&self, record: &Record) -> Option<Ticket> {
+        let (count, bytes) = (self.queues.len(), record.payload_bytes());
+        if count == 0 || bytes > self.record_bytes_max.load(Ordering::Relaxed) {
+            return None;
+        }
+        let queue = self.queues.get(self.partition_of(record, count))?;
+        let timestamp_ms = record.timestamp_ms.unwrap_or_else(|| self.client.shared.env.wall_ms());
+        let cost = self.cost_of_payload(bytes);
+        let mut queue = queue.lock();
+        let batch = queue.open_with_room(cost, self.batch_bytes_max.load(Ordering::Relaxed))?;
+        // Checked under the queue's lock, as in `try_admit`.
+        if !self.is_open() {
+            return None;
+        }
+        let permit = self.budget.try_acquire_many(u32::try_from(cost).ok()?).ok()?;
+        let ticket = batch.push(record, timestamp_ms, cost).ok()?;
+        permit.forget();
+        Some(ticket)
+    }
+
     /// Admits an event unless that needs metadata, or room in the budget.
     pub(crate) fn admit_if_ready(&self, record: &Record) -> Option<Result<Ticket, SendError>> {
         // The limit is 0 until the topic is known.
@@ -267,15 +288,14 @@ impl Shared {
     }
 
     fn try_admit(&self, record: &Record, cost: usize) -> Result<Ticket, SendError> {
-        let queues = self.queues.read();
-        let count = u32::try_from(queues.len()).unwrap_or(u32::MAX);
+        let count = self.queues.len();
         if count == 0 {
             self.check_open()?;
             self.request_lookup();
             return Err(SendError::Full);
         }
         let partition = self.partition_of(record, count);
-        let Some(queue) = queues.get(partition as usize) else {
+        let Some(queue) = self.queues.get(partition) else {
             // The partition may have been added, and an idle producer would never find it.
             self.request_lookup();
             return Err(no_such_partition(&self.settings.topic, partition, count));
@@ -337,6 +357,10 @@ impl Shared {
         self.check_open().err().unwrap_or(SendError::Closed)
     }
 
+    fn is_open(&self) -> bool {
+        !self.closed.load(Ordering::Acquire) && self.poisoned.get().is_none()
+    }
+
     fn check_open(&self) -> Result<(), SendError> {
         if let Some(refusal) = self.poisoned.get() {
             self.is_error_reported.store(true, Ordering::Release);
@@ -355,7 +379,7 @@ impl Shared {
 
     /// Returns whether records without a key currently go to this partition.
     pub(crate) fn is_keyless_partition(&self, partition: u32) -> bool {
-        let count = u32::try_from(self.queues.read().len()).unwrap_or(u32::MAX).max(1);
+        let count = self.queues.len().max(1);
         self.keyless.load(Ordering::Relaxed) % count == partition
     }
 
@@ -371,8 +395,7 @@ impl Shared {
 
     /// Calls [`BatchQueue::take`] for a partition.
     pub(crate) fn take(&self, partition: u32, now: Instant, idle: bool) -> NextBatch {
-        let queues = self.queues.read();
-        let Some(queue) = queues.get(partition as usize) else { return NextBatch::Nothing };
+        let Some(queue) = self.queues.get(partition) else { return NextBatch::Nothing };
         queue.lock().take(now, self.settings.linger, idle)
     }
 
@@ -382,7 +405,7 @@ impl Shared {
         partition: u32,
         action: impl FnOnce(&mut BatchQueue) -> T,
     ) -> Option<T> {
-        self.queues.read().get(partition as usize).map(|queue| action(&mut queue.lock()))
+        self.queues.get(partition).map(|queue| action(&mut queue.lock()))
     }
 
     /// Returns a builder to its queue for reuse.
@@ -421,8 +444,7 @@ impl Shared {
             // The pending tickets report the error.
             self.is_error_reported.store(true, Ordering::Release);
         }
-        let count = u32::try_from(self.queues.read().len()).unwrap_or(u32::MAX);
-        for partition in 0..count {
+        for partition in 0..self.queues.synchronized_len() {
             let batches = self.with_queue(partition, BatchQueue::take_all).unwrap_or_default();
             self.fail_queued(batches, &SendError::Unroutable(refusal.clone()));
         }
@@ -443,8 +465,7 @@ impl Shared {
     /// Fails every remaining batch after [`Shared::stop`], since no driver is left to resolve them.
     pub(crate) fn fail_remaining(&self) {
         let stopped = Refusal::stopped("the producer");
-        let count = u32::try_from(self.queues.read().len()).unwrap_or(u32::MAX);
-        for partition in 0..count {
+        for partition in 0..self.queues.synchronized_len() {
             let batches = self.with_queue(partition, BatchQueue::take_all).unwrap_or_default();
             self.fail_queued(batches, &self.closed_error());
         }
@@ -472,24 +493,20 @@ impl Shared {
 
     /// Returns whether no more events are accepted and every batch is resolved.
     pub(crate) fn is_finished(&self) -> bool {
-        let is_last = self.closed.load(Ordering::Acquire) || self.poisoned.get().is_some();
-        is_last && self.unresolved.lock().is_empty()
+        !self.is_open() && self.unresolved.lock().is_empty()
     }
 
     /// Returns whether events are accepted and none is awaiting its outcome.
     pub(crate) fn is_idle(&self) -> bool {
-        let is_open = !self.closed.load(Ordering::Acquire) && self.poisoned.get().is_none();
-        is_open && self.unresolved.lock().values().all(|completion| completion.is_complete())
+        self.is_open() && self.unresolved.lock().values().all(|completion| completion.is_complete())
     }
 
     fn seal_all(&self) {
-        let queues = self.queues.read();
-        for (queue, partition) in queues.iter().zip(0..) {
-            if queue.lock().seal() {
+        for partition in 0..self.queues.synchronized_len() {
+            if self.with_queue(partition, BatchQueue::seal) == Some(true) {
                 self.dirty.lock().push(partition);
             }
         }
-        drop(queues);
         self.wake.notify_one();
     }
 

@@ -9,7 +9,7 @@ use tonic::Code;
 
 use super::{Shared, no_such_partition};
 use crate::error::{Refusal, SendError, reason};
-use crate::producer::accumulator::QueuedBatch;
+use crate::producer::accumulator::{QueuedBatch, encode_record};
 use crate::producer::completion::Completion;
 use crate::producer::settings::Settings;
 use crate::producer::terms::{BatchTerms, Conditions};
@@ -47,18 +47,14 @@ impl Shared {
         if bytes > bytes_max {
             return Err(SendError::TooLarge { bytes, bytes_max });
         }
-        let count = u32::try_from(self.queues.read().len()).unwrap_or(u32::MAX);
+        let count = self.queues.len();
         let partition = batch_partition(&self.settings, count, records, conditions)?
             .unwrap_or_else(|| self.keyless.load(Ordering::Relaxed) % count);
         let mut builder = BatchBuilder::new(self.settings.compression);
         builder.set_topic_limits(BatchLimits::for_records(bytes_max));
         let now_ms = self.client.shared.env.wall_ms();
         for record in records {
-            let headers: Vec<_> =
-                record.headers.iter().map(|it| (&*it.key, it.value.as_deref())).collect();
-            let (key, value) = (record.key.as_deref(), record.value.as_deref());
-            builder
-                .push(record.timestamp_ms.unwrap_or(now_ms), key, value, &headers)
+            encode_record(&mut builder, record, record.timestamp_ms.unwrap_or(now_ms))
                 .map_err(batch_error)?;
         }
         Ok(PreparedBatch { partition, builder })

@@ -5,6 +5,7 @@ pub(crate) mod credentials;
 mod features;
 pub(crate) mod fetching;
 mod idempotence;
+mod many_partitions;
 mod mutated_requests;
 pub(crate) mod offset_retention;
 pub(crate) mod quorum;

@@ -75,7 +75,8 @@ const UNCHECKED: &[(&str, &[&str])] = &[
         &[
             "requests.deregister_responder",
             "requests.renew_lease_forever",
-            "produce.wait_for_append",
+            "produce.submit_unit",
+            "produce.wait_for_results",
         ],
     ),
     (

@@ -13,7 +13,6 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
-use highwater_proto::batch::BATCH_BYTES_MAX;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
@@ -41,8 +40,13 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 64 << 10;
 /// The request size limit before authentication.
 const UNAUTHENTICATED_BYTES_MAX: usize = 512 << 10;
-/// The buffer size once half of `READ_BYTES` has arrived. Most batches fit into it.
+/// The buffer size once a client has sent half of `READ_BYTES` in one request. Most requests fit.
 const LARGE_READ_BYTES: usize = 1 << 20;
+/// Room beyond the current request, so that the next one's length needs no read of its own, and a
+/// short read shows that the socket is drained.
+const READ_AHEAD_BYTES: usize = 2 << 10;
+/// The most slices in one write: `IOV_MAX` on Linux and macOS.
+const WRITE_SLICES_MAX: usize = 1_024;
 
 /// The state of one client connection.
 pub(super) struct Connection {
@@ -51,7 +55,7 @@ pub(super) struct Connection {
     listing: Arc<net::ClientListing>,
     sasl: SaslState,
     socket: Socket,
-    buffer: BytesMut,
+    buffer: ReadBuffer,
     large_request: RequestAdmission,
     responses: VecDeque<PendingResponse>,
     /// The request being admitted, which may wait for a quota or for in-flight memory.
@@ -61,6 +65,16 @@ pub(super) struct Connection {
     client_id: String,
     /// The API and version of the latest request.
     latest: Option<ApiVersion>,
+    /// Whether the client has ever sent a request while it was waiting for a Produce response.
+    is_pipelining: bool,
+}
+
+/// The bytes that have been read and not yet split into requests.
+#[derive(Default)]
+struct ReadBuffer {
+    bytes: BytesMut,
+    /// The size of the previous request.
+    previous_bytes: usize,
 }
 
 /// A response that is not due or not complete yet.
@@ -100,12 +114,13 @@ impl Connection {
                 share: Default::default(),
             }),
             socket,
-            buffer: BytesMut::new(),
+            buffer: ReadBuffer::default(),
             large_request: RequestAdmission::new(gate),
             responses: VecDeque::new(),
             admitting: None,
             client_id: String::new(),
             latest: None,
+            is_pipelining: false,
         }
     }
 
@@ -179,7 +194,8 @@ impl Connection {
                             if key != API_VERSIONS {
                                 self.admit().map_err(io::Error::other)?;
                             }
-                            self.admitting = Some(begin(&self.kafka, &self.client, request));
+                            self.is_pipelining |= self.responses.back().is_some_and(PendingResponse::is_produce);
+                            self.admitting = Some(begin(&self.kafka, &self.client, request, self.is_pipelining));
                         }
                     }
                 }
@@ -253,7 +269,7 @@ impl Connection {
                 continue;
             }
             let slices: Vec<IoSlice<'_>> =
-                frame.iter().rev().take(64).map(|part| IoSlice::new(part)).collect();
+                frame.iter().rev().take(WRITE_SLICES_MAX).map(|part| IoSlice::new(part)).collect();
             let sent =
                 tokio::time::timeout(WRITE_TIMEOUT, self.socket.write_vectored(&slices)).await;
             let mut sent = sent.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
@@ -294,7 +310,7 @@ async fn wait_for_admission<T>(admitting: &mut Option<BoxFuture<'static, T>>) ->
 /// Reads the next request; `None` if the client has disconnected. Cancel safe.
 async fn read_frame(
     socket: &mut Socket,
-    buffer: &mut BytesMut,
+    ReadBuffer { bytes: buffer, previous_bytes }: &mut ReadBuffer,
     admission: &mut RequestAdmission,
     bytes_max: usize,
     is_raw_token: bool,
@@ -304,7 +320,8 @@ async fn read_frame(
         let missing = match frame.map_err(invalid)? {
             Ok(frame) => {
                 admission.mark_arrived();
-                if frame.len() > BATCH_BYTES_MAX {
+                *previous_bytes = frame.len();
+                if frame.len() > READ_AHEAD_BYTES && buffer.len() <= frame.len() {
                     // An idle connection would otherwise keep the large allocation.
                     *buffer = BytesMut::from(&buffer[..]);
                 }
@@ -320,8 +337,12 @@ async fn read_frame(
         poll_fn(|context| admission.poll_admit(context, buffer.len() + missing)).await;
         // Grow the buffer with the bytes received, not the declared length, in steps large enough
         // to avoid repeated copies.
-        let step_bytes = if buffer.len() < READ_BYTES / 2 { READ_BYTES } else { LARGE_READ_BYTES };
-        buffer.reserve(missing.min(buffer.len().max(step_bytes)));
+        let is_small = buffer.len().max(*previous_bytes) < READ_BYTES / 2;
+        let step_bytes = if is_small { READ_BYTES } else { LARGE_READ_BYTES };
+        let wanted = missing.min(buffer.len().max(step_bytes));
+        if buffer.capacity() - buffer.len() < wanted {
+            buffer.reserve(wanted + READ_AHEAD_BYTES);
+        }
         if socket.read_buf(buffer).await? == 0 {
             return match buffer.is_empty() {
                 true => Ok(None),
@@ -384,6 +405,7 @@ fn begin(
     kafka: &Arc<Kafka>,
     client: &Arc<Client>,
     request: Request,
+    is_pipelining: bool,
 ) -> BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, ProtocolError>> {
     let (kafka, client) = (Arc::clone(kafka), Arc::clone(client));
     let (name, clock) = (request.api.name, Arc::clone(&kafka.service.clock));
@@ -395,7 +417,7 @@ fn begin(
         let admitted = kafka.service.quotas().throttle_request(&kafka.caller, wait_max).await;
         let admitted = admitted.map_err(|_| throttle::ACCESS_CHANGED)?;
         let response = match request.api.key {
-            PRODUCE => super::produce::begin(kafka, client, request).await?,
+            PRODUCE => super::produce::begin(kafka, client, request, is_pipelining).await?,
             _ => async move { dispatch(&kafka, &client, request).await }.boxed(),
         };
         let counted = async move {

@@ -1,26 +1,32 @@
-//! Produce: appends batches unchanged, with a separate result for each partition.
+//! Produce: appends a request's batches as one unit, with a separate result for each partition.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
-use highwater_proto::batch::{BatchHeader, MessageFormat};
+use futures::future::BoxFuture;
+use highwater_proto::batch::{BATCH_BYTES_MAX, BatchHeader, HEADER_BYTES, MessageFormat};
 use highwater_proto::v1;
 
 use super::request::{Request, ResponseResult};
 use super::sequences::ReceivedBatch;
 use super::topic_key::{TopicKey, partition_number};
-use super::wire::ProtocolError;
+use super::wire::{ProtocolError, Writer};
 use super::{Client, Kafka, errors, throttle};
 use crate::error::BrokerError;
-use crate::service::{BatchOrigin, Enlist, PendingAppend, TIMEOUT_MS_DEFAULT, TransactionPermit};
+use crate::service::{
+    AppendUnit, BatchOrigin, Enlist, LastTopic, NewBatch, PendingAppends, PublishCache,
+    TIMEOUT_MS_DEFAULT, TransactionPermit, ValidBatch, WaitFor,
+};
 
 /// The first version that identifies topics by ID.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
 /// The first version that requires record batches instead of message sets.
 const FIRST_BATCH_VERSION: i16 = 3;
+/// The largest request of a pipelining client that may be synced inline. After a larger one,
+/// reading the next requests during the sync saves more time than two thread handoffs cost.
+const PIPELINED_INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// A partition of a request.
 struct PartitionData {
@@ -43,28 +49,30 @@ impl Rejection {
     }
 }
 
-/// A batch that was enqueued or rejected.
-type EnqueueResult = Result<PendingAppend, Rejection>;
-
-struct PendingPartition {
-    index: i32,
-    log_start_offset: i64,
-    received: Option<ReceivedBatch>,
-    pending: EnqueueResult,
-}
-
 /// One partition of the response.
 struct PartitionResponse {
     index: i32,
+    received: Option<ReceivedBatch>,
     log_start_offset: i64,
-    written: Result<Written, Rejection>,
-}
-
-/// Where and when a batch was appended; for a retry, its original.
-struct Written {
+    /// For a retry, that of the original; -1 until the batch is written.
     base_offset: i64,
     /// `None` if the records keep the producer's timestamps.
     log_append_time_ms: Option<i64>,
+    rejection: Option<Box<Rejection>>,
+}
+
+/// The state of one request.
+struct Produce {
+    kafka: Arc<Kafka>,
+    client: Arc<Client>,
+    version: i16,
+    acks: i16,
+    timeout_ms: u32,
+    transaction: Option<Result<TransactionPermit, Rejection>>,
+    publish_cache: PublishCache,
+    last_topic: LastTopic,
+    /// The partitions of all topics, in request order. A batch's tag is its index here.
+    partitions: Vec<PartitionResponse>,
 }
 
 /// Enqueues the request's batches in order, and returns a future that waits for their results.
@@ -72,13 +80,14 @@ pub(super) async fn begin(
     kafka: Arc<Kafka>,
     client: Arc<Client>,
     mut request: Request,
+    is_pipelining: bool,
 ) -> Result<BoxFuture<'static, ResponseResult>, ProtocolError> {
     let version = request.version;
     let body = &mut request.body;
     let transactional_id =
         if version >= FIRST_BATCH_VERSION { body.nullable_string()? } else { None };
     let (acks, timeout_ms) = (body.i16()?, body.i32()?);
-    let topics = body.list(|body| {
+    let mut topics = body.list(|body| {
         let name = kafka.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
         let partitions = body.list(|body| {
             let entry = PartitionData { index: body.i32()?, records: body.nullable_bytes()? };
@@ -86,15 +95,10 @@ pub(super) async fn begin(
         })?;
         body.tags().map(|()| (name, partitions))
     })?;
-    let level = match acks {
-        -1 => Ok(v1::Acks::QuorumFsync),
-        0 | 1 => Ok(v1::Acks::Leader),
-        _ => Err(Rejection::new(errors::INVALID_REQUIRED_ACKS, "acks must be 0, 1 or all")),
-    };
     let bytes =
         topics.iter().flat_map(|(_, partitions)| partitions).filter_map(|it| it.records.as_ref());
-    let bytes = bytes.map(|it| it.len() as u64).sum();
-    let admitted = kafka.service.quotas().throttle_publish(&kafka.caller, bytes);
+    let bytes: usize = bytes.map(Bytes::len).sum();
+    let admitted = kafka.service.quotas().throttle_publish(&kafka.caller, bytes as u64);
     let admitted = match throttle::produce_wait_max(acks, timeout_ms) {
         Some(wait_max) => {
             tokio::time::timeout(wait_max, admitted).await.map_err(|_| throttle::PRODUCE_EXPIRED)?
@@ -102,85 +106,32 @@ pub(super) async fn begin(
         None => admitted.await,
     };
     let throttle_ms = throttle::throttle_time_ms(admitted.map_err(|_| throttle::ACCESS_CHANGED)?);
-    let transaction = transactional_id.map(|name| kafka.permit_transaction(name, version));
-    let now = kafka.service.clock.monotonic();
+    let count = topics.iter().map(|(_, partitions)| partitions.len()).sum();
     // A connection admits one request at a time, so no other needs the cache meanwhile.
-    let mut publish_cache = std::mem::take(&mut *kafka.session.publish_cache.lock());
-    let mut seen = BTreeSet::new();
-    let mut pending = Vec::with_capacity(topics.len());
-    for (topic, partitions) in topics {
-        let mut pending_partitions = Vec::with_capacity(partitions.len());
-        for PartitionData { index, records } in partitions {
-            let records = records.unwrap_or_default();
-            let topic_id = || kafka.topic_id(&topic.name);
-            let received = client.sequences.receive(&topic.name, index, &records, now, topic_id);
-            let partition = partition_number(index);
-            // As in Kafka, a request with a transactional ID may also carry plain batches.
-            let is_transactional =
-                || BatchHeader::read(&records).is_ok_and(|it| it.is_transactional());
-            let transaction = transaction.as_ref().filter(|_| is_transactional()).cloned();
-            let outcome = match (&level, transaction.transpose()) {
-                (Err(rejection), _) => Err(rejection.clone()),
-                (_, Err(rejection)) => Err(rejection),
-                _ if !seen.insert((topic.name.clone(), index)) => Err(Rejection::new(
-                    errors::INVALID_REQUEST,
-                    "the partition appears more than once in the request",
-                )),
-                (Ok(level), Ok(transaction)) => {
-                    let mut batch = v1::ProduceBatch {
-                        topic: topic.name.clone(),
-                        partition,
-                        acks: (*level).into(),
-                        batch: records,
-                        timeout_ms: append_timeout_ms(acks, timeout_ms),
-                        ..v1::ProduceBatch::default()
-                    };
-                    let may_resume = received.is_some_and(|batch| batch.is_oldest);
-                    let origin = BatchOrigin::Kafka { may_resume };
-                    let appended = async {
-                        let Kafka { service, caller, .. } = &*kafka;
-                        if version < FIRST_BATCH_VERSION
-                            && MessageFormat::of(&batch.batch).is_some()
-                        {
-                            let set = std::mem::take(&mut batch.batch);
-                            let converted = service.consume().convert_message_set(
-                                caller,
-                                &topic.name,
-                                partition,
-                                set,
-                            );
-                            batch.batch = converted.boxed().await?;
-                        }
-                        let (allowed, in_flight) = (&mut publish_cache, &client.in_flight);
-                        service
-                            .produce()
-                            .append(caller, allowed, in_flight, batch, origin, transaction.into())
-                            .await
-                    };
-                    appended.await.map_err(|error| {
-                        let rejection = kafka.rejection(&error, version);
-                        Rejection { code: topic.code(rejection.code), ..rejection }
-                    })
-                }
-            };
-            if let (Err(_), Some(batch)) = (&outcome, received) {
-                client.sequences.reject(batch, topic_id());
-            }
-            let log_start_offset = match &outcome {
-                Ok(enqueued) => enqueued.log_start_offset(),
-                Err(_) => kafka.log_start(&topic.name, partition),
-            };
-            pending_partitions.push(PendingPartition {
-                index,
-                log_start_offset,
-                received,
-                pending: outcome,
-            });
-        }
-        pending.push((topic, pending_partitions));
+    let publish_cache = std::mem::take(&mut *kafka.session.publish_cache.lock());
+    let mut produce = Produce {
+        version,
+        acks,
+        timeout_ms: append_timeout_ms(acks, timeout_ms),
+        transaction: transactional_id.map(|name| kafka.permit_transaction(name, version)),
+        publish_cache,
+        last_topic: LastTopic::default(),
+        partitions: Vec::with_capacity(count),
+        kafka,
+        client,
+    };
+    let mut unit = AppendUnit::with_capacity(count.min(bytes / HEADER_BYTES));
+    produce.admit_all(&mut topics, &mut unit, bytes).await;
+    *produce.kafka.session.publish_cache.lock() = std::mem::take(&mut produce.publish_cache);
+    if is_pipelining && bytes > PIPELINED_INLINE_BYTES_MAX {
+        unit.forbid_inline_sync();
     }
-    *kafka.session.publish_cache.lock() = publish_cache;
-    Ok(async move { finish(&kafka, &client, &request, acks, throttle_ms, pending).await }.boxed())
+    let pending = produce.submit(&mut unit).await;
+    let out = request.start_response();
+    Ok(Box::pin(async move {
+        produce.record_results(pending).await;
+        produce.respond(out, &topics, throttle_ms)
+    }))
 }
 
 /// Returns how long to wait for an append. In Kafka the request's timeout limits only the wait for
@@ -191,93 +142,187 @@ fn append_timeout_ms(acks: i16, timeout_ms: i32) -> u32 {
     u32::try_from(timeout_ms).unwrap_or(0).max(timeout_ms_min)
 }
 
-async fn finish(
-    kafka: &Kafka,
-    client: &Client,
-    request: &Request,
-    acks: i16,
-    throttle_ms: i32,
-    pending: Vec<(TopicKey, Vec<PendingPartition>)>,
-) -> ResponseResult {
-    let version = request.version;
-    let topics = pending.into_iter().map(|(topic, partitions)| async {
-        let waits = partitions.into_iter().map(|entry| {
-            let topic = topic.name.clone();
-            async move {
-                let written = match entry.pending {
-                    Err(rejection) => Err(rejection),
-                    Ok(enqueued) => {
-                        let partition = partition_number(entry.index);
-                        let is_stamped = enqueued.stamps_append_time();
-                        let produce = kafka.service.produce();
-                        let ack = produce.wait_for_append(enqueued, 0, topic, partition).await;
-                        let written = ack.map(|ack| Written {
-                            base_offset: ack.base_offset,
-                            log_append_time_ms: is_stamped.then_some(ack.append_time_ms),
-                        });
-                        written.map_err(|error| kafka.rejection(&error, version))
+impl Produce {
+    /// Moves the batches of a request, which have `bytes` in total, into `unit` or rejects them.
+    async fn admit_all(
+        &mut self,
+        topics: &mut [(TopicKey, Vec<PartitionData>)],
+        unit: &mut AppendUnit<usize>,
+        bytes: usize,
+    ) {
+        let now = self.kafka.service.clock.monotonic();
+        let mut seen = BTreeMap::<&str, BTreeSet<i32>>::new();
+        for (topic, partitions) in topics {
+            let name = topic.name.as_str();
+            let seen = seen.entry(name).or_default();
+            for data in partitions {
+                if unit.bytes() > bytes + BATCH_BYTES_MAX {
+                    // Recompression has enlarged the batches. Finish these first: waiting for more
+                    // memory while holding some could deadlock.
+                    let pending = self.submit(unit).await;
+                    self.record_results(pending).await;
+                    self.last_topic = LastTopic::default();
+                }
+                let (index, records) = (data.index, data.records.take().unwrap_or_default());
+                let topic_id = || self.kafka.topic_id(name);
+                let received = self.client.sequences.receive(name, index, &records, now, topic_id);
+                let may_resume = received.is_some_and(|batch| batch.is_oldest);
+                let admitted = self.admit(topic, index, records, may_resume, seen).await;
+                let (log_start_offset, rejection) = match admitted {
+                    Ok(batch) => {
+                        let log_start_offset = batch.log_start_offset();
+                        unit.push(self.partitions.len(), batch);
+                        (log_start_offset, None)
+                    }
+                    Err(rejection) => {
+                        if let Some(batch) = received {
+                            self.client.sequences.reject(batch, self.kafka.topic_id(name));
+                        }
+                        let log_start_offset = self.kafka.log_start(name, partition_number(index));
+                        (log_start_offset, Some(Box::new(rejection)))
                     }
                 };
-                if let (Ok(_), Some(batch)) = (&written, entry.received) {
-                    client.sequences.acknowledge(batch, kafka.service.clock.monotonic());
+                self.partitions.push(PartitionResponse {
+                    index,
+                    received,
+                    log_start_offset,
+                    base_offset: -1,
+                    log_append_time_ms: None,
+                    rejection,
+                });
+            }
+        }
+    }
+
+    /// Checks one batch. `seen` holds the topic's partitions that the request has named so far.
+    async fn admit(
+        &mut self,
+        topic: &TopicKey,
+        index: i32,
+        mut batch: Bytes,
+        may_resume: bool,
+        seen: &mut BTreeSet<i32>,
+    ) -> Result<ValidBatch, Rejection> {
+        let acks = match self.acks {
+            -1 => v1::Acks::QuorumFsync,
+            0 | 1 => v1::Acks::Leader,
+            _ => {
+                return Err(Rejection::new(
+                    errors::INVALID_REQUIRED_ACKS,
+                    "acks must be 0, 1 or all",
+                ));
+            }
+        };
+        // As in Kafka, a request with a transactional ID may also carry plain batches.
+        let is_transactional = || BatchHeader::read(&batch).is_ok_and(|it| it.is_transactional());
+        let transaction = self.transaction.as_ref().filter(|_| is_transactional());
+        let mode = transaction.cloned().transpose()?.into();
+        if !seen.insert(index) {
+            let message = "the partition appears more than once in the request";
+            return Err(Rejection::new(errors::INVALID_REQUEST, message));
+        }
+        let (Kafka { service, caller, .. }, partition) = (&*self.kafka, partition_number(index));
+        let reject = |error| {
+            let rejection = self.kafka.rejection(&error, self.version);
+            Rejection { code: topic.code(rejection.code), ..rejection }
+        };
+        if self.version < FIRST_BATCH_VERSION && MessageFormat::of(&batch).is_some() {
+            // The conversion may wait.
+            self.last_topic = LastTopic::default();
+            let convert =
+                service.consume().convert_message_set(caller, &topic.name, partition, batch);
+            batch = convert.boxed().await.map_err(reject)?;
+        }
+        let batch = NewBatch {
+            topic: &topic.name,
+            topic_id: "",
+            partition,
+            acks: acks.into(),
+            timeout_ms: self.timeout_ms,
+            batch,
+            origin: BatchOrigin::Kafka { may_resume },
+            mode,
+        };
+        let (allowed, last_topic) = (&mut self.publish_cache, &mut self.last_topic);
+        service.produce().admit_batch(caller, allowed, last_topic, batch).await.map_err(reject)
+    }
+
+    async fn submit(&self, unit: &mut AppendUnit<usize>) -> PendingAppends<usize> {
+        self.kafka.service.produce().submit_unit(&self.client.in_flight, unit).await
+    }
+
+    /// Waits for all results, and stores them in their partitions' responses.
+    async fn record_results(&mut self, mut pending: PendingAppends<usize>) {
+        let Self { kafka, partitions, version, .. } = self;
+        let produce = kafka.service.produce();
+        let results = produce.wait_for_results(&mut pending, WaitFor::All, |tag, result| {
+            let partition = &mut partitions[tag];
+            match result {
+                Ok(written) => {
+                    partition.base_offset = written.base_offset();
+                    partition.log_append_time_ms = written.log_append_time_ms();
                 }
-                PartitionResponse {
-                    index: entry.index,
-                    log_start_offset: entry.log_start_offset,
-                    written,
-                }
+                Err(error) => partition.rejection = Some(kafka.rejection(&error, *version).into()),
             }
         });
-        let outcomes = join_all(waits).await;
-        (topic, outcomes)
-    });
-    let topics = join_all(topics).await;
-    if acks == 0 {
-        // With `acks=0` the client expects no response, so closing the connection is the only way
-        // to report an error.
-        let has_failed = topics.iter().flat_map(|(_, all)| all).any(|it| it.written.is_err());
-        return match has_failed {
-            true => Err(ProtocolError("a batch with acks=0 could not be written")),
-            false => Ok(None),
-        };
+        results.await;
     }
-    let mut out = request.start_response();
-    out.list(topics, |out, (topic, outcomes)| {
-        topic.write(out);
-        out.list(outcomes, |out, PartitionResponse { index, log_start_offset, written }| {
-            let log_append_time_ms = written.as_ref().ok().and_then(|it| it.log_append_time_ms);
-            let (code, base_offset, message, invalid_record) = match written {
-                Ok(Written { base_offset, .. }) => (errors::NONE, base_offset, None, None),
-                Err(Rejection { code, message, invalid_record }) => {
-                    (code, -1, Some(message), invalid_record)
-                }
+
+    fn respond(
+        self,
+        mut out: Writer,
+        topics: &[(TopicKey, Vec<PartitionData>)],
+        throttle_ms: i32,
+    ) -> ResponseResult {
+        let written = self.partitions.iter().filter(|it| it.rejection.is_none());
+        let now = self.kafka.service.clock.monotonic();
+        self.client.sequences.acknowledge(written.filter_map(|it| it.received), now);
+        if self.acks == 0 {
+            // With `acks=0` the client expects no response, so closing the connection is the only
+            // way to report an error.
+            return match self.partitions.iter().any(|it| it.rejection.is_some()) {
+                true => Err(ProtocolError("a batch with acks=0 could not be written")),
+                false => Ok(None),
             };
-            out.i32(index);
-            out.i16(code);
-            out.i64(base_offset);
-            if version >= 2 {
-                out.i64(log_append_time_ms.unwrap_or(-1));
-            }
-            if version >= 5 {
-                out.i64(log_start_offset);
-            }
-            if version >= 8 {
-                out.list(invalid_record.as_slice(), |out, index| {
-                    out.i32(*index);
-                    out.nullable_string(message.as_deref());
-                    out.tags();
-                });
-                out.nullable_string(message.as_deref());
-            }
+        }
+        let mut partitions = self.partitions.iter();
+        out.list(topics, |out, (topic, requested)| {
+            topic.write(out);
+            let partitions = partitions.by_ref().take(requested.len());
+            out.list(partitions, |out, partition| partition.write(self.version, out));
             out.tags();
         });
+        if self.version >= 1 {
+            out.i32(throttle_ms);
+        }
         out.tags();
-    });
-    if version >= 1 {
-        out.i32(throttle_ms);
+        Ok(Some(out.into_frame()))
     }
-    out.tags();
-    Ok(Some(out.into_frame()))
+}
+
+impl PartitionResponse {
+    fn write(&self, version: i16, out: &mut Writer) {
+        let rejection = self.rejection.as_deref();
+        out.i32(self.index);
+        out.i16(rejection.map_or(errors::NONE, |it| it.code));
+        out.i64(self.base_offset);
+        if version >= 2 {
+            out.i64(self.log_append_time_ms.unwrap_or(-1));
+        }
+        if version >= 5 {
+            out.i64(self.log_start_offset);
+        }
+        if version >= 8 {
+            let message = rejection.map(|it| it.message.as_str());
+            out.list(rejection.and_then(|it| it.invalid_record), |out, index| {
+                out.i32(index);
+                out.nullable_string(message);
+                out.tags();
+            });
+            out.nullable_string(message);
+        }
+        out.tags();
+    }
 }
 
 impl Kafka {

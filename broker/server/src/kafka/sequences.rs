@@ -5,7 +5,7 @@
 //! as delivered. Only the connection sees both batches, so it flags the second for rejection.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 use std::time::Duration;
 
 use highwater_proto::batch::{BatchHeader, sequence_add};
@@ -28,9 +28,23 @@ pub(super) struct Sequences {
 #[derive(Debug, Default)]
 struct State {
     /// Keyed by a hash of producer id, producer epoch, topic and partition.
-    expected: HashMap<u64, ExpectedSequence>,
+    expected: HashMap<u64, ExpectedSequence, BuildHasherDefault<Prehashed>>,
     /// When a full table may be searched for expired entries again.
     prune_at: Duration,
+}
+
+/// Passes through a key that is already a keyed hash.
+#[derive(Default)]
+struct Prehashed(u64);
+
+impl Hasher for Prehashed {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.first_chunk().map_or(0, |key| u64::from_ne_bytes(*key));
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -92,8 +106,15 @@ impl Sequences {
         }
     }
 
-    pub(super) fn acknowledge(&self, batch: ReceivedBatch, now: Duration) {
-        self.state.lock().expect(batch.key, batch.next_sequence, now);
+    pub(super) fn acknowledge(
+        &self,
+        batches: impl IntoIterator<Item = ReceivedBatch>,
+        now: Duration,
+    ) {
+        let mut state = self.state.lock();
+        for batch in batches {
+            state.expect(batch.key, batch.next_sequence, now);
+        }
     }
 }
 
@@ -151,7 +172,7 @@ mod tests {
         assert!(receive(&sequences, 1, 0, now).is_oldest, "another partition");
         let retry = receive(&sequences, 0, i32::MAX, now);
         assert!(retry.is_oldest);
-        sequences.acknowledge(retry, now);
+        sequences.acknowledge([retry], now);
         assert!(receive(&sequences, 0, 0, now).is_oldest);
         assert!(!receive(&sequences, 0, 9, now).is_oldest);
         assert!(receive(&sequences, 0, 9, now + UNACKNOWLEDGED_MAX).is_oldest);
@@ -171,10 +192,10 @@ mod tests {
     fn producer_may_skip_ahead_only_once_all_its_batches_are_acknowledged() {
         let (sequences, now) = (Sequences::default(), Duration::ZERO);
         let (first, _rejected) = (receive(&sequences, 0, 0, now), receive(&sequences, 0, 1, now));
-        sequences.acknowledge(first, now);
+        sequences.acknowledge([first], now);
         let third = receive(&sequences, 0, 2, now);
         assert!(!third.is_oldest);
-        sequences.acknowledge(third, now);
+        sequences.acknowledge([third], now);
         // The batches in between went through another node.
         assert!(receive(&sequences, 0, 11, now).is_oldest);
     }

@@ -54,9 +54,21 @@ pub(crate) struct InFlight {
 /// Counts bytes as in flight until it is dropped.
 #[derive(Debug)]
 pub(crate) struct InFlightPermit {
-    _connection: Option<OwnedSemaphorePermit>,
-    _node: Option<OwnedSemaphorePermit>,
-    _gauge: GaugeGuard,
+    /// Of the connection and of the node.
+    permits: [Option<OwnedSemaphorePermit>; 2],
+    gauge: Option<GaugeGuard>,
+}
+
+impl InFlightPermit {
+    /// Releases all but `bytes`.
+    pub(crate) fn shrink_to(&mut self, bytes: usize, metrics: &Metrics) {
+        for permit in self.permits.iter_mut().flatten() {
+            drop(permit.split(permit.num_permits().saturating_sub(bytes)));
+        }
+        // Subtract first, so that the gauge never exceeds the limit.
+        drop(self.gauge.take());
+        self.gauge = (bytes > 0).then(|| metrics.produce_in_flight(bytes as u64));
+    }
 }
 
 impl InFlight {
@@ -80,7 +92,7 @@ impl InFlight {
         let connection = self.connection.acquire(bytes).await;
         let node = self.node.acquire(bytes).await;
         let gauge = self.metrics.produce_in_flight(bytes as u64);
-        InFlightPermit { _connection: connection, _node: node, _gauge: gauge }
+        InFlightPermit { permits: [connection, node], gauge: Some(gauge) }
     }
 }
 
@@ -118,6 +130,17 @@ mod tests {
         assert!(second.as_mut().now_or_never().is_none());
         drop(first);
         assert!(second.now_or_never().is_some());
+    }
+
+    #[test]
+    fn shrinking_releases_what_each_limit_holds_beyond_the_remaining_bytes() {
+        let node = Arc::new(ByteBudget::new(100));
+        let limits = in_flight(10, &node);
+        let mut permit = limits.acquire(50).now_or_never().unwrap();
+        for (bytes, available) in [(20, (0, 80)), (4, (6, 96)), (0, (10, 100))] {
+            permit.shrink_to(bytes, &limits.metrics);
+            assert_eq!((limits.connection.available(), node.available()), available);
+        }
     }
 
     #[test]

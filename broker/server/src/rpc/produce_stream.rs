@@ -1,15 +1,17 @@
-//! ProduceStream: a reader enqueues batches in arrival order, and a writer sends the results in
-//! order per partition.
+//! ProduceStream: a reader appends the batches that have arrived together as one unit, and a writer
+//! sends the results in order per partition.
 //!
 //! For backpressure, the reader stops reading while it waits for permits or for room in the
 //! response queue.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{join, poll_immediate};
+use futures::stream::{self, BoxStream, SelectAll};
+use futures::{FutureExt, StreamExt};
 use highwater_proto::v1;
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
@@ -25,19 +27,84 @@ use crate::error::BrokerError;
 use crate::metrics::GaugeGuard;
 use crate::net::InFlight;
 use crate::service::{
-    AppendMode, BatchOrigin, Enlist, OrderedLanes, PublishCache, Throttle, process_deferred_inputs,
-    with_deferred_inputs,
+    AppendMode, AppendUnit, BatchOrigin, Enlist, LastTopic, NewBatch, OrderedLanes, PendingAppends,
+    PublishCache, Throttle, ValidBatch, WaitFor, process_deferred_inputs, with_deferred_inputs,
 };
 
 /// The capacity of the response queue. If a client reads no responses, the broker eventually stops
 /// reading its requests.
-const QUEUED_MAX: usize = 1_024;
+const QUEUED_MAX: usize = 128;
+/// The most batches in a unit.
+const UNIT_BATCHES_MAX: usize = 128;
+/// The size at which a unit is submitted. Until then its batches do not count as in flight.
+const UNIT_BYTES: usize = 256 << 10;
 
 /// How long the broker keeps reading and rejecting batches after it has sent `Goodbye`.
 const GOODBYE_LINGER: Duration = Duration::from_secs(1);
 
-/// The unit of ordering: a topic and partition.
-type PartitionKey = (Arc<str>, u32);
+/// The scope of ordering: a partition and its topic.
+type PartitionKey = (u32, Arc<str>);
+
+/// Identifies a batch to the writer and to the client.
+#[derive(Clone)]
+struct BatchTag {
+    partition: PartitionKey,
+    /// The batch's position in the stream.
+    sequence: u64,
+    request_id: u64,
+    throttled_ms: u32,
+}
+
+/// Results that became available together.
+type Results = Vec<(BatchTag, Response)>;
+
+/// The batches that have been read and not yet submitted.
+struct Unsubmitted {
+    /// All batches, whether valid or rejected.
+    tags: Vec<BatchTag>,
+    valid: AppendUnit<BatchTag>,
+    rejected: Results,
+    /// The size of the batches and their topics' names as they were received.
+    received_bytes: usize,
+    next_sequence: u64,
+    /// The latest topic's name, which its batches share.
+    topic: Arc<str>,
+}
+
+impl Unsubmitted {
+    fn new() -> Self {
+        Self {
+            tags: Vec::new(),
+            valid: AppendUnit::with_capacity(0),
+            rejected: Vec::new(),
+            received_bytes: 0,
+            next_sequence: 0,
+            topic: Arc::default(),
+        }
+    }
+
+    /// Registers the next batch of the stream.
+    fn register(&mut self, batch: &v1::ProduceBatch, throttled_ms: u32) -> BatchTag {
+        if *self.topic != *batch.topic {
+            self.topic = batch.topic.as_str().into();
+        }
+        let tag = BatchTag {
+            partition: (batch.partition, Arc::clone(&self.topic)),
+            sequence: self.next_sequence,
+            request_id: batch.request_id,
+            throttled_ms,
+        };
+        self.next_sequence += 1;
+        self.received_bytes += batch.topic.len() + batch.topic_id.len() + batch.batch.len();
+        self.tags.push(tag.clone());
+        tag
+    }
+
+    fn is_full(&self) -> bool {
+        self.tags.len() >= UNIT_BATCHES_MAX
+            || self.received_bytes.max(self.valid.bytes()) >= UNIT_BYTES
+    }
+}
 
 /// A batch, and its conditions if it has any.
 type InboundBatch = (v1::ProduceBatch, Option<Box<v1::PublishConditions>>);
@@ -46,8 +113,8 @@ type InboundBatch = (v1::ProduceBatch, Option<Box<v1::PublishConditions>>);
 enum WriterItem {
     /// Sent ahead of outstanding results.
     Message(Response),
-    /// Sent when it completes, in order within its partition.
-    Pending(PartitionKey, BoxFuture<'static, Response>),
+    /// Batches and their results. Each is sent when it is known, in order within its partition.
+    Pending(Vec<BatchTag>, BoxStream<'static, Results>),
     /// Ends the stream with this status, after all outstanding results.
     End(Status),
 }
@@ -83,11 +150,12 @@ pub(super) fn serve(
     let writer = Writer {
         queued: Some(queued),
         ready: VecDeque::new(),
-        outstanding: OrderedLanes::new(),
+        outstanding: SelectAll::new(),
+        lanes: OrderedLanes::new(),
         end: None,
         _guard: guard,
     };
-    Box::pin(futures::stream::unfold(writer, |mut writer| async {
+    Box::pin(stream::unfold(writer, |mut writer| async {
         let item = writer.next().await?;
         Some((item, writer))
     }))
@@ -123,10 +191,11 @@ impl Reader {
             Err(status) => return self.end(status).await,
         };
         self.send(WriterItem::Message(Response::Initialized(initialized))).await;
+        let mut unit = Unsubmitted::new();
         let read = tokio::select! {
-            read = with_deferred_inputs(self.read(&caller, &mut inbound)) => read,
+            read = with_deferred_inputs(self.read(&caller, &mut inbound, &mut unit)) => read,
             () = wait_until_set(stopping) => {
-                self.send_goodbye(&mut inbound).await;
+                self.send_goodbye(&mut inbound, unit).await;
                 Ok(())
             }
         };
@@ -172,42 +241,85 @@ impl Reader {
         &self,
         caller: &Principal,
         inbound: &mut Streaming<v1::ConditionalStreamRequest>,
+        unit: &mut Unsubmitted,
     ) -> Result<(), Status> {
-        let mut publish_cache = PublishCache::default();
+        let (mut allowed, mut last_topic) = (PublishCache::default(), LastTopic::default());
         let mut next = next_batch(inbound).await;
-        while let Some((batch, conditions)) = next? {
+        let outcome = loop {
+            let (batch, conditions) = match next {
+                Ok(Some(batch)) => batch,
+                end => break end.map(drop),
+            };
             let quotas = self.context.service.quotas();
-            let throttle = quotas.throttle_publish(caller, batch.batch.len() as u64).await;
-            let throttle = throttle.map_err(|_| permissions_changed())?;
-            let result = self.enqueue_batch(batch, conditions, throttle, &mut publish_cache).await;
-            let arrived = next_batch(inbound).now_or_never();
-            if arrived.is_none() {
-                // The runtime keeps the task that was woken last on this thread. That must be the
-                // writer, and not a consumer of the batch.
-                process_deferred_inputs();
+            let throttle = quotas.throttle_publish(caller, batch.batch.len() as u64);
+            let Ok(throttle) = self.submit_if_waiting(unit, pin!(throttle)).await else {
+                break Err(permissions_changed());
+            };
+            if unit.tags.is_empty() {
+                last_topic = LastTopic::default();
             }
-            self.send(result).await;
+            let admit = self.admit(&batch, conditions, &mut allowed, &mut last_topic);
+            let admitted = self.submit_if_waiting(unit, pin!(admit)).await;
+            let tag = unit.register(&batch, throttled_ms(throttle));
+            drop(batch);
+            match admitted {
+                Ok(valid) => unit.valid.push(tag, valid),
+                Err(error) => unit.rejected.push(failure(&self.context, tag, &error)),
+            }
+            let arrived = if unit.is_full() { None } else { next_batch(inbound).now_or_never() };
             next = match arrived {
                 Some(next) => next,
-                None => yield_for_next_batch(inbound).await,
+                None => {
+                    self.submit(unit).await;
+                    yield_for_next_batch(inbound).await
+                }
             };
-        }
-        Ok(())
+        };
+        self.submit(unit).await;
+        outcome
     }
 
-    /// Enqueues one batch at its replica, and returns its pending result.
-    async fn enqueue_batch(
+    /// Awaits a step of the next batch, without delaying the earlier ones.
+    async fn submit_if_waiting<F: Future + Unpin>(
         &self,
-        batch: v1::ProduceBatch,
+        unit: &mut Unsubmitted,
+        mut step: F,
+    ) -> F::Output {
+        match poll_immediate(&mut step).await {
+            Some(output) => output,
+            None => join(step, self.submit(unit)).await.0,
+        }
+    }
+
+    /// Moves the batches to their replicas, and their pending results to the writer. Cancel safe.
+    async fn submit(&self, unit: &mut Unsubmitted) {
+        if unit.tags.is_empty() {
+            return;
+        }
+        let slot = self.queue.reserve().await;
+        let produce = self.context.service.produce();
+        let pending = produce.submit_unit(&self.in_flight, &mut unit.valid).await;
+        // The runtime keeps the task that was woken last on this thread. That must be the writer,
+        // and not a consumer of the batches.
+        process_deferred_inputs();
+        unit.received_bytes = 0;
+        let rejected = stream::iter([std::mem::take(&mut unit.rejected)]);
+        let results = rejected.chain(stream::unfold((self.context.clone(), pending), next_results));
+        let item = WriterItem::Pending(std::mem::take(&mut unit.tags), results.boxed());
+        if let Ok(slot) = slot {
+            slot.send(item);
+        }
+    }
+
+    /// Authorizes and validates one batch.
+    async fn admit(
+        &self,
+        batch: &v1::ProduceBatch,
         conditions: Option<Box<v1::PublishConditions>>,
-        throttle: Throttle,
-        publish_cache: &mut PublishCache,
-    ) -> WriterItem {
-        let request_id = batch.request_id;
-        let topic = batch.topic.clone();
-        let partition = batch.partition;
-        let partition_key = (Arc::from(topic.as_str()), partition);
-        let Self { context, caller, in_flight, .. } = self;
+        allowed: &mut PublishCache,
+        last_topic: &mut LastTopic,
+    ) -> Result<ValidBatch, BrokerError> {
+        let Self { context, caller, .. } = self;
         let mode = match (self.transaction.clone(), conditions) {
             (None, None) => Ok(AppendMode::Plain),
             (None, Some(conditions)) => Ok(AppendMode::Conditional(conditions)),
@@ -221,43 +333,37 @@ impl Reader {
                 why: "a batch in a transaction cannot have conditions".to_owned(),
             }),
         };
-        let enqueued = match mode {
-            Ok(mode) => {
-                let origin = BatchOrigin::Native;
-                let produce = context.service.produce();
-                produce.append(caller, publish_cache, in_flight, batch, origin, mode).await
-            }
-            Err(error) => Err(error),
+        let batch = NewBatch {
+            topic: &batch.topic,
+            topic_id: &batch.topic_id,
+            partition: batch.partition,
+            acks: batch.acks,
+            timeout_ms: batch.timeout_ms,
+            batch: batch.batch.clone(),
+            origin: BatchOrigin::Native,
+            mode: mode?,
         };
-        let context = context.clone();
-        let response = async move {
-            let outcome = match enqueued {
-                Ok(enqueued) => {
-                    let produce = context.service.produce();
-                    produce.wait_for_append(enqueued, request_id, topic, partition).await
-                }
-                Err(error) => Err(error),
-            };
-            let throttled_ms = throttled_ms(throttle);
-            let ack = |ack| Response::Ack(v1::ProduceAck { throttled_ms, ..ack });
-            outcome.map_or_else(|error| failure(&context, request_id, &error), ack)
-        };
-        WriterItem::Pending(partition_key, response.boxed())
+        context.service.produce().admit_batch(caller, allowed, last_topic, batch).await
     }
 
     /// Sends `Goodbye`, then rejects batches still in flight, so the client knows that they were
     /// not written.
-    async fn send_goodbye(&self, inbound: &mut Streaming<v1::ConditionalStreamRequest>) {
+    async fn send_goodbye(
+        &self,
+        inbound: &mut Streaming<v1::ConditionalStreamRequest>,
+        mut unit: Unsubmitted,
+    ) {
         let message = "this node is shutting down; follow the new leaders".to_owned();
         self.send(WriterItem::Message(Response::Goodbye(v1::Goodbye { message }))).await;
         let reject = async {
-            while let Ok(Some((batch, _))) = next_batch(inbound).await {
-                let why = "it is shutting down".to_owned();
-                let error = BrokerError::NotReady { why };
-                let response = failure(&self.context, batch.request_id, &error);
-                let partition_key = (Arc::from(batch.topic.as_str()), batch.partition);
-                self.send(WriterItem::Pending(partition_key, std::future::ready(response).boxed()))
-                    .await;
+            let error = BrokerError::NotReady { why: "it is shutting down".to_owned() };
+            loop {
+                let tags = std::mem::take(&mut unit.tags);
+                let results: Results =
+                    tags.iter().map(|tag| failure(&self.context, tag.clone(), &error)).collect();
+                self.send(WriterItem::Pending(tags, stream::iter([results]).boxed())).await;
+                let Ok(Some((batch, _))) = next_batch(inbound).await else { return };
+                unit.register(&batch, 0);
             }
         };
         // The stream ends either way. A batch that arrives later is neither read nor written.
@@ -300,9 +406,33 @@ fn throttled_ms(throttle: Throttle) -> u32 {
     u32::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u32::MAX)
 }
 
-fn failure(context: &ListenerContext, request_id: u64, error: &BrokerError) -> Response {
+/// Waits for the next results of a unit; `None` once all have been returned.
+async fn next_results(
+    (context, mut pending): (ListenerContext, PendingAppends<BatchTag>),
+) -> Option<(Results, (ListenerContext, PendingAppends<BatchTag>))> {
+    if pending.is_empty() {
+        return None;
+    }
+    let mut results = Vec::new();
+    let produce = context.service.produce();
+    let wait = produce.wait_for_results(&mut pending, WaitFor::Any, |tag, result| {
+        let BatchTag { request_id, throttled_ms, .. } = tag;
+        results.push(match result {
+            Ok(written) => {
+                let ack = v1::ProduceAck { request_id, throttled_ms, ..written.into_ack() };
+                (tag, Response::Ack(ack))
+            }
+            Err(error) => failure(&context, tag, &error),
+        });
+    });
+    wait.await;
+    Some((results, (context, pending)))
+}
+
+fn failure(context: &ListenerContext, tag: BatchTag, error: &BrokerError) -> (BatchTag, Response) {
     context.service.metrics.produce_failed(error.reason());
-    Response::Failure(v1::ProduceFailure { request_id, error: Some(context.detail(error)) })
+    let (request_id, error) = (tag.request_id, Some(context.detail(error)));
+    (tag, Response::Failure(v1::ProduceFailure { request_id, error }))
 }
 
 /// Yields the responses.
@@ -310,7 +440,8 @@ struct Writer {
     /// `None` when the reader has ended.
     queued: Option<mpsc::Receiver<WriterItem>>,
     ready: VecDeque<Response>,
-    outstanding: OrderedLanes<PartitionKey, Response>,
+    outstanding: SelectAll<BoxStream<'static, Results>>,
+    lanes: OrderedLanes<PartitionKey, Response>,
     end: Option<Status>,
     _guard: GaugeGuard,
 }
@@ -326,8 +457,10 @@ impl Writer {
                 return self.end.take().map(Err);
             }
             tokio::select! {
-                Some(response) = self.outstanding.next(), if !self.outstanding.is_empty() => {
-                    self.ready.push_back(response);
+                results = self.outstanding.next(), if !self.outstanding.is_empty() => {
+                    for (tag, response) in results.into_iter().flatten() {
+                        self.lanes.complete(tag.partition, tag.sequence, response, &mut self.ready);
+                    }
                 }
                 queued = receive(&mut self.queued) => self.handle_queued(queued),
             }
@@ -337,8 +470,9 @@ impl Writer {
     fn handle_queued(&mut self, queued: Option<WriterItem>) {
         match queued {
             Some(WriterItem::Message(message)) => self.ready.push_back(message),
-            Some(WriterItem::Pending(partition_key, response)) => {
-                self.outstanding.push(partition_key, response)
+            Some(WriterItem::Pending(tags, results)) => {
+                tags.into_iter().for_each(|tag| self.lanes.reserve(tag.partition, tag.sequence));
+                self.outstanding.push(results);
             }
             Some(WriterItem::End(status)) => {
                 self.end = Some(status);
@@ -369,7 +503,8 @@ mod tests {
         let writer = Writer {
             queued: Some(receiver),
             ready: VecDeque::new(),
-            outstanding: OrderedLanes::new(),
+            outstanding: SelectAll::new(),
+            lanes: OrderedLanes::new(),
             end: None,
             _guard: Metrics::new().stream_opened("produce"),
         };
@@ -384,7 +519,10 @@ mod tests {
         partition_key: &str,
         response: impl Future<Output = Response> + Send + 'static,
     ) -> WriterItem {
-        WriterItem::Pending((Arc::from(partition_key), 0), response.boxed())
+        let partition = (0, Arc::from(partition_key));
+        let tag = BatchTag { partition, sequence: 0, request_id: 0, throttled_ms: 0 };
+        let tags = vec![tag.clone()];
+        WriterItem::Pending(tags, response.map(|it| vec![(tag, it)]).into_stream().boxed())
     }
 
     /// Returns the request ids of the messages that are ready; 0 for anything but an ack.

@@ -109,10 +109,12 @@ pub(crate) use self::partitions::positions::{FoundOffset, OffsetQuery};
 pub(crate) use self::partitions::topic_lookup::TopicIdError;
 use self::produce::ProduceService;
 pub(crate) use self::produce::append::{
-    AppendMode, BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT, TransactionPermit, produce_timeout,
+    AppendMode, BatchOrigin, LastTopic, NewBatch, TIMEOUT_MS_DEFAULT, TransactionPermit,
+    ValidBatch, produce_timeout,
 };
 pub(crate) use self::produce::conditions::RequestConditions;
 pub(crate) use self::produce::publish::{PublishPermit, Published};
+pub(crate) use self::produce::unit::{AppendUnit, PendingAppends, WaitFor};
 pub(crate) use self::queues::{
     QueueService, SettleFailure, WorkEvent, WorkSession, check_settle_delay,
     summarize as summarize_queue,

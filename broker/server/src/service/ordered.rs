@@ -1,133 +1,75 @@
-//! Yields the results of futures in order within a lane, and in completion order across lanes.
+//! Releases results in order within a lane, and in completion order across lanes.
 //!
 //! A produce stream has one lane per partition, so that a slow partition does not delay the
 //! responses of others.
 
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
-use std::hash::Hash;
+use std::collections::BTreeMap;
 
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
-
-/// Queues of futures, one per lane. Only the head of each lane is polled, so a later future cannot
-/// overtake an earlier one.
+/// The results that are pending or wait for an earlier one, by lane and sequence number.
 ///
-/// Invariant: a lane is in `waiting` exactly while one of its futures is in `heads`.
-pub(crate) struct OrderedLanes<K, T> {
-    heads: FuturesUnordered<BoxFuture<'static, (K, T)>>,
-    waiting: HashMap<K, VecDeque<BoxFuture<'static, T>>>,
-}
+/// Invariant: the first result of each lane is pending.
+pub(crate) struct OrderedLanes<K, T>(BTreeMap<(K, u64), Option<T>>);
 
-impl<K, T> OrderedLanes<K, T>
-where
-    K: Clone + Eq + Hash + Send + 'static,
-    T: 'static,
-{
+impl<K: Clone + Ord, T> OrderedLanes<K, T> {
     pub(crate) fn new() -> Self {
-        Self { heads: FuturesUnordered::new(), waiting: HashMap::new() }
+        Self(BTreeMap::new())
     }
 
-    /// Appends a future to its lane.
-    pub(crate) fn push(&mut self, lane: K, future: BoxFuture<'static, T>) {
-        match self.waiting.entry(lane) {
-            Entry::Occupied(mut queue) => queue.get_mut().push_back(future),
-            Entry::Vacant(vacant) => {
-                self.heads.push(head(vacant.key().clone(), future));
-                vacant.insert(VecDeque::new());
-            }
+    /// Announces a result. Sequence numbers must increase within a lane.
+    pub(crate) fn reserve(&mut self, lane: K, sequence: u64) {
+        self.0.insert((lane, sequence), None);
+    }
+
+    /// Stores an announced result, and moves those that no longer wait for another to `released`.
+    pub(crate) fn complete(
+        &mut self,
+        lane: K,
+        sequence: u64,
+        result: T,
+        released: &mut impl Extend<T>,
+    ) {
+        self.0.insert((lane.clone(), sequence), Some(result));
+        let mut first = (lane, 0);
+        while let Some(((lane, sequence), Some(_))) = self.0.range(&first..).next()
+            && *lane == first.0
+        {
+            first.1 = *sequence;
+            released.extend(self.0.remove(&first).flatten());
         }
     }
-
-    /// Whether no future is pending.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.heads.is_empty()
-    }
-
-    /// Returns the next result, or `None` if no future is pending. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Option<T> {
-        let (lane, result) = self.heads.next().await?;
-        let next = self.waiting.get_mut(&lane).and_then(VecDeque::pop_front);
-        match next {
-            Some(next) => self.heads.push(head(lane, next)),
-            None => {
-                self.waiting.remove(&lane);
-            }
-        }
-        Some(result)
-    }
-}
-
-fn head<K, T>(lane: K, future: BoxFuture<'static, T>) -> BoxFuture<'static, (K, T)>
-where
-    K: Send + 'static,
-    T: 'static,
-{
-    Box::pin(async move { (lane, future.await) })
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
-    use tokio::sync::oneshot;
-
     use super::*;
 
-    fn ticket(
-        ordered: &mut OrderedLanes<&'static str, u32>,
-        lane: &'static str,
-    ) -> oneshot::Sender<u32> {
-        let (sender, receiver) = oneshot::channel();
-        ordered.push(lane, Box::pin(async move { receiver.await.unwrap() }));
-        sender
+    fn lanes(names: &str) -> OrderedLanes<char, u64> {
+        let mut ordered = OrderedLanes::new();
+        names.chars().zip(0..).for_each(|(lane, sequence)| ordered.reserve(lane, sequence));
+        ordered
     }
 
-    fn ready(ordered: &mut OrderedLanes<&'static str, u32>) -> Vec<u32> {
-        std::iter::from_fn(|| ordered.next().now_or_never().flatten()).collect()
+    fn complete(ordered: &mut OrderedLanes<char, u64>, lane: char, sequence: u64) -> Vec<u64> {
+        let mut released = Vec::new();
+        ordered.complete(lane, sequence, sequence, &mut released);
+        released
     }
 
     #[test]
     fn results_of_a_lane_keep_their_order() {
-        let mut ordered = OrderedLanes::new();
-        let (first, second) = (ticket(&mut ordered, "a"), ticket(&mut ordered, "a"));
-        second.send(2).unwrap();
-        assert!(ready(&mut ordered).is_empty());
-        first.send(1).unwrap();
-        assert_eq!(ready(&mut ordered), [1, 2]);
-        assert!(ordered.is_empty() && ordered.waiting.is_empty());
-    }
-
-    #[test]
-    fn future_pushed_after_a_poll_does_not_overtake() {
-        let mut ordered = OrderedLanes::new();
-        let first = ticket(&mut ordered, "a");
-        assert!(ready(&mut ordered).is_empty());
-        let second = ticket(&mut ordered, "a");
-        // The first future wakes after the second was added, as on a real stream.
-        second.send(2).unwrap();
-        first.send(1).unwrap();
-        assert_eq!(ready(&mut ordered), [1, 2]);
+        let mut ordered = lanes("aaaa");
+        assert!(complete(&mut ordered, 'a', 1).is_empty());
+        assert!(complete(&mut ordered, 'a', 3).is_empty());
+        assert_eq!(complete(&mut ordered, 'a', 0), [0, 1]);
+        assert_eq!(complete(&mut ordered, 'a', 2), [2, 3]);
+        assert!(ordered.0.is_empty());
     }
 
     #[test]
     fn slow_lane_does_not_block_other_lanes() {
-        let mut ordered = OrderedLanes::new();
-        let slow = ticket(&mut ordered, "slow");
-        ticket(&mut ordered, "fast").send(2).unwrap();
-        ticket(&mut ordered, "fast").send(3).unwrap();
-        assert_eq!(ready(&mut ordered), [2, 3]);
-        assert!(!ordered.is_empty());
-        slow.send(1).unwrap();
-        assert_eq!(ready(&mut ordered), [1]);
-    }
-
-    #[test]
-    fn a_lane_can_be_used_again_after_it_emptied() {
-        let mut ordered = OrderedLanes::new();
-        for round in 0..3 {
-            ticket(&mut ordered, "a").send(round).unwrap();
-            assert_eq!(ready(&mut ordered), [round]);
-        }
+        let mut ordered = lanes("bac");
+        assert_eq!(complete(&mut ordered, 'c', 2), [2]);
+        assert_eq!(complete(&mut ordered, 'a', 1), [1]);
+        assert_eq!(complete(&mut ordered, 'b', 0), [0]);
     }
 }

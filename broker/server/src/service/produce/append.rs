@@ -1,14 +1,11 @@
-//! Validates a batch, acquires in-flight permits and queues the batch at its replica.
-//!
-//! Streaming and unary produce requests share this path.
+//! Authorizes, routes and validates a batch, for every protocol. `unit.rs` then appends it.
 
 use std::ops::RangeInclusive;
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::poll_immediate;
 use highwater_proto::batch::{
     self, BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView, Compression,
@@ -17,21 +14,16 @@ use highwater_proto::batch::{
 use highwater_proto::v1;
 
 use super::ProduceService;
-use super::conditions::ValidConditions;
 use super::size_limits::{batch_limits, check_batch_bytes, kafka_batch_limits};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::{TimestampPolicy, TopicConfig, requires_schemas};
 use crate::error::BrokerError;
-use crate::net::{InFlight, InFlightPermit};
-use crate::replica::{
-    AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle, is_relay,
-};
+use crate::replica::{Append, Conditions, FirstSequence, MaySync, PartitionHandle, is_relay};
 use crate::service::authorizer::audit_queue::AuditEvent;
 use crate::service::fault_hook::FaultPoint;
-use crate::service::{PublishCache, acks, reject_internal_topic, wire_offset};
-use crate::traces;
-use crate::transactions::{QueuedAppend, TransactionalWrite};
+use crate::service::{PublishCache, TopicView, acks, reject_internal_topic, wire_offset};
+use crate::transactions::TransactionalWrite;
 
 /// The produce timeout if the client sets none.
 pub(crate) const TIMEOUT_MS_DEFAULT: u32 = 30_000;
@@ -71,47 +63,80 @@ struct BatchRules {
     is_transactional: bool,
 }
 
-/// The pending result of an append.
-enum Ticket {
-    Plain(AppendTicket),
-    Transactional(QueuedAppend),
+/// A batch as a client sent it.
+pub(crate) struct NewBatch<'a> {
+    pub(crate) topic: &'a str,
+    /// The ID that the topic must have; empty for any.
+    pub(crate) topic_id: &'a str,
+    pub(crate) partition: u32,
+    /// A [`v1::Acks`].
+    pub(crate) acks: i32,
+    pub(crate) timeout_ms: u32,
+    pub(crate) batch: Bytes,
+    pub(crate) origin: BatchOrigin,
+    pub(crate) mode: AppendMode,
 }
 
-impl Future for Ticket {
-    type Output = Result<Appended, BrokerError>;
+/// The topic of the previous batch, so that batches that arrive together are authorized and look
+/// their topic up once. It must not outlive their unit, because it does not follow the metadata.
+#[derive(Default)]
+pub(crate) struct LastTopic(Option<Target>);
 
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        match self.get_mut() {
-            Self::Plain(ticket) => ticket.poll_unpin(context),
-            Self::Transactional(queued) => queued.poll_unpin(context),
+/// A topic and its parsed settings.
+struct Target {
+    view: Arc<TopicView>,
+    /// Whether it was looked up by ID, which also succeeds on a node that is catching up.
+    is_by_id: bool,
+    config: TopicConfig,
+    timestamps: TimestampPolicy,
+    requires_schemas: bool,
+    /// The latest producer ID, and whether the topic may have lost that producer's state.
+    lost_producer: Option<(i64, bool)>,
+}
+
+impl Target {
+    fn new(view: Arc<TopicView>, topic_id: &str) -> Self {
+        Self {
+            is_by_id: !topic_id.is_empty(),
+            config: TopicConfig::read(&view.config),
+            timestamps: TimestampPolicy::read(&view.config),
+            requires_schemas: requires_schemas(&view.config),
+            lost_producer: None,
+            view,
         }
     }
-}
 
-/// A batch that is in its replica's queue, or waits for its transaction's coordinator.
-pub(crate) struct PendingAppend {
-    ticket: Ticket,
-    records: u32,
-    bytes: u64,
-    acks: v1::Acks,
-    stamps_append_time: bool,
-    /// Why the batch is rejected, unless it turns out to be a retry of a stored one.
-    mismatch: Option<SchemaMismatch>,
-    /// The deadline, on the node's monotonic clock.
-    expires_at: Duration,
-    _permit: InFlightPermit,
-    handle: PartitionHandle,
-}
-
-impl PendingAppend {
-    /// Whether the records get the append time as their timestamp.
-    pub(crate) fn stamps_append_time(&self) -> bool {
-        self.stamps_append_time
+    fn matches(&self, batch: &NewBatch<'_>) -> bool {
+        self.view.name == batch.topic && (!self.is_by_id || self.view.id == batch.topic_id)
     }
+}
 
+/// A batch that may be appended.
+pub(crate) struct ValidBatch {
+    pub(super) append: Append,
+    pub(super) transaction: Option<TransactionPermit>,
+    pub(super) may_sync: MaySync,
+    pub(super) info: BatchInfo,
+}
+
+impl ValidBatch {
     pub(crate) fn log_start_offset(&self) -> i64 {
-        wire_offset(self.handle.log_start_offset())
+        wire_offset(self.info.handle.log_start_offset())
     }
+}
+
+/// What is needed to report a batch's result.
+pub(super) struct BatchInfo {
+    pub(super) topic: Arc<TopicView>,
+    pub(super) partition: u32,
+    pub(super) handle: PartitionHandle,
+    pub(super) records: u32,
+    pub(super) bytes: usize,
+    pub(super) acks: v1::Acks,
+    pub(super) stamps_append_time: bool,
+    /// Why the batch is rejected, unless it turns out to be a retry of a stored one.
+    pub(super) mismatch: Option<SchemaMismatch>,
+    pub(super) timeout: Duration,
 }
 
 /// The permission to publish batches in a transaction. Their topics are authorized separately.
@@ -119,30 +144,48 @@ impl PendingAppend {
 pub(crate) struct TransactionPermit(pub(in crate::service) TransactionalWrite);
 
 impl ProduceService {
-    /// Authorizes and validates a batch, and queues it at the replica that leads its partition on
-    /// this node. The order of calls is the order in the log. Waits while too many bytes are in
-    /// flight. `allowed` caches decisions, and must only ever be used with this principal.
-    pub(crate) async fn append(
+    /// Authorizes and validates a batch for a partition that this node leads. `allowed` and
+    /// `last_topic` cache decisions, and must only ever be used with this principal.
+    pub(crate) async fn admit_batch(
         &self,
         principal: &Principal,
         allowed: &mut PublishCache,
-        in_flight: &InFlight,
-        produce: v1::ProduceBatch,
-        origin: BatchOrigin,
-        mode: AppendMode,
-    ) -> Result<PendingAppend, BrokerError> {
-        self.authorizer.authorize_batch(allowed, principal, &produce.topic)?;
-        let may_create = match origin {
-            BatchOrigin::Kafka { .. } => {
-                self.config.topics.auto_create && self.may_create(principal, &produce.topic)
-            }
-            // By setting `topics.auto_create` the operator lets native publishers create topics.
-            BatchOrigin::Native | BatchOrigin::Internal => {
-                self.authorizer.authorize_auto_creation(principal, &produce.topic)?;
-                true
-            }
+        last_topic: &mut LastTopic,
+        batch: NewBatch<'_>,
+    ) -> Result<ValidBatch, BrokerError> {
+        last_topic.0.take_if(|target| !target.matches(&batch));
+        let mut may_create = false;
+        if last_topic.0.is_none() {
+            self.authorizer.authorize_batch(allowed, principal, batch.topic)?;
+            may_create = match batch.origin {
+                BatchOrigin::Kafka { .. } => {
+                    self.config.topics.auto_create && self.may_create(principal, batch.topic)
+                }
+                // With `topics.auto_create` the operator lets native publishers create topics.
+                BatchOrigin::Native | BatchOrigin::Internal => {
+                    self.authorizer.authorize_auto_creation(principal, batch.topic)?;
+                    true
+                }
+            };
+        }
+        let mut has_waited = false;
+        let prepared = {
+            let prepare = self.prepare(last_topic, batch, may_create);
+            note_wait(pin!(prepare), &mut has_waited).await
         };
-        self.enqueue(in_flight, produce, origin, mode, may_create).await
+        if has_waited {
+            // The topic or the permissions may have changed meanwhile.
+            last_topic.0 = None;
+        }
+        prepared
+    }
+
+    /// Validates a batch that the caller has authorized.
+    pub(super) async fn admit_authorized(
+        &self,
+        batch: NewBatch<'_>,
+    ) -> Result<ValidBatch, BrokerError> {
+        self.prepare(&mut LastTopic::default(), batch, true).await
     }
 
     /// Whether the topic is missing and `principal` may create it implicitly. As in Kafka, that
@@ -194,158 +237,104 @@ impl ProduceService {
         self.allocate_producer_id(principal).await
     }
 
-    /// Validates and queues a batch like [`Self::append`], but without authorization.
-    pub(super) async fn enqueue(
+    /// Routes and validates a batch. `last_topic` must be empty, or match the batch.
+    async fn prepare(
         &self,
-        in_flight: &InFlight,
-        produce: v1::ProduceBatch,
-        origin: BatchOrigin,
-        mode: AppendMode,
+        last_topic: &mut LastTopic,
+        new: NewBatch<'_>,
         may_create: bool,
-    ) -> Result<PendingAppend, BrokerError> {
-        let acks = acks(produce.acks)?;
-        let (transaction, required) = match mode {
-            AppendMode::Plain => (None, None),
-            AppendMode::Transactional(permit) => (Some(permit), None),
+    ) -> Result<ValidBatch, BrokerError> {
+        let NewBatch { topic, topic_id, partition, origin, .. } = new;
+        let acks = acks(new.acks)?;
+        let (transaction, required, acks) = match new.mode {
+            AppendMode::Plain => (None, None, acks),
+            AppendMode::Transactional(permit) => (Some(permit), None, v1::Acks::QuorumFsync),
             AppendMode::Conditional(conditions) => {
-                (None, Some(Box::new(self.validate_conditions(*conditions, acks)?)))
+                (None, Some(Box::new(self.validate_conditions(*conditions, acks)?)), acks)
             }
         };
         let rules = BatchRules { origin, is_transactional: transaction.is_some() };
         if origin != BatchOrigin::Internal {
-            reject_internal_topic(&produce.topic)?;
+            reject_internal_topic(topic)?;
         }
-        self.faults.check(FaultPoint::Publish, &produce.topic)?;
-        self.partitions.topic(&produce.topic, &produce.topic_id, may_create).await?;
-        let (topic, handle) =
-            self.node.route(&produce.topic, &produce.topic_id, produce.partition)?;
-        let config = TopicConfig::read(&topic.config);
-        let timestamps = TimestampPolicy::read(&topic.config);
-        let allowed = timestamps.allowed(|| self.clock.wall_ms());
-        let mut may_sync = MaySync::Yes;
-        let (batch, header) = {
+        self.faults.check(FaultPoint::Publish, topic)?;
+        let target = match &mut last_topic.0 {
+            Some(target) => target,
+            none => {
+                // Boxed, so that creating a topic does not enlarge the future of every batch.
+                let view = match self.node.topic(topic, topic_id) {
+                    Ok(view) => view,
+                    Err(_) => Box::pin(self.partitions.topic(topic, topic_id, may_create)).await?,
+                };
+                none.insert(Target::new(view, topic_id))
+            }
+        };
+        let handle = self.node.route_partition(&target.view, topic_id, partition)?;
+        let allowed = target.timestamps.allowed(|| self.clock.wall_ms());
+        let mut has_waited = false;
+        let (mut batch, mut header) = {
             let validation =
-                self.validate_batch(&topic.name, &handle, produce.batch, &config, allowed, rules);
-            forbid_sync_after_wait(pin!(validation), &mut may_sync).await?
+                self.validate_batch(topic, &handle, new.batch, &target.config, allowed, rules);
+            note_wait(pin!(validation), &mut has_waited).await?
         };
         if is_relay(header.producer_id, header.producer_epoch) {
             let why = "is reserved for the broker in this epoch".to_owned();
             return Err(BrokerError::InvalidArgument { field: "producer_id".to_owned(), why });
         }
+        let key = required.as_ref().and_then(|it| it.idempotency_key.as_deref());
         let mut mismatch = None;
-        if requires_schemas(&topic.config) {
-            // Boxed, so that it does not enlarge the future of every batch.
-            let search = Box::pin(self.schema_service.find_mismatch_in_batch(
-                &topic.name,
-                &handle,
-                &batch,
-                &header,
-            ));
-            mismatch = forbid_sync_after_wait(search, &mut may_sync).await?;
+        if target.requires_schemas {
+            let search =
+                self.schema_service.find_mismatch_in_batch(topic, &handle, &batch, &header);
+            mismatch = note_wait(Box::pin(search), &mut has_waited).await?;
             // The batch may have been stored before the setting or the subject changed. Rejecting its
             // retry would let the producer reuse its sequence numbers, so the replica decides.
-            let has_key = required.as_ref().is_some_and(|it| it.idempotency_key.is_some());
-            if let Some(mismatch) = mismatch.filter(|_| !header.is_idempotent() && !has_key) {
-                return Err(self.schema_service.reject_mismatch(&topic.name, mismatch));
+            if let Some(mismatch) = mismatch.filter(|_| !header.is_idempotent() && key.is_none()) {
+                return Err(self.schema_service.reject_mismatch(topic, mismatch));
             }
         }
-        let bytes = batch.len();
-        let permit = in_flight.acquire(bytes).await;
-        let first_sequence = self.first_sequence(&produce.topic, &header, origin);
-        let stamps_append_time = timestamps == TimestampPolicy::LogAppendTime;
         let conditions = Conditions {
-            first_sequence,
-            stamps_append_time,
+            first_sequence: self.first_sequence(target, header.producer_id, origin),
+            stamps_append_time: target.timestamps == TimestampPolicy::LogAppendTime,
             is_retry_only: mismatch.is_some(),
             ..Conditions::default()
         };
-        let (ticket, acks) = match (transaction, required) {
-            (None, None) => {
-                let ticket = handle.append_with(batch, &header, acks, conditions, may_sync)?;
-                (Ticket::Plain(ticket), acks)
-            }
-            (None, Some(required)) => {
-                let ValidConditions { expected, idempotency_key } = *required;
-                let (batch, header) = match idempotency_key {
-                    Some(key) => self.stamp_key(&batch, &header, &key)?,
-                    None => (batch, header),
-                };
-                let ticket = handle.append_if(batch, &header, conditions, expected, may_sync)?;
-                (Ticket::Plain(ticket), acks)
-            }
-            (Some(TransactionPermit(write)), _) => {
-                let (partition, batch) = (handle.clone(), (batch, header));
-                let queued =
-                    self.transactions.append(write, partition, batch, conditions, may_sync);
-                (Ticket::Transactional(queued), v1::Acks::QuorumFsync)
-            }
-        };
-        Ok(PendingAppend {
-            ticket,
-            records: header.offset_span(),
-            bytes: bytes as u64,
-            acks,
-            stamps_append_time,
-            mismatch,
-            expires_at: self.clock.monotonic() + produce_timeout(produce.timeout_ms),
-            _permit: permit,
+        let info = BatchInfo {
+            topic: Arc::clone(&target.view),
+            partition,
             handle,
-        })
+            records: header.offset_span(),
+            bytes: batch.len(),
+            acks,
+            stamps_append_time: conditions.stamps_append_time,
+            mismatch,
+            timeout: produce_timeout(new.timeout_ms),
+        };
+        if let Some(key) = key {
+            (batch, header) = self.stamp_key(&batch, &header, key)?;
+        }
+        let expected = required.map(|it| Box::new(it.expected));
+        let append = Append { batch, header, acks, conditions, expected };
+        // Each wait ends the caller's deferral, so a request with many batches that wait could get
+        // an inline sync for each.
+        let may_sync = if has_waited { MaySync::No } else { MaySync::Yes };
+        Ok(ValidBatch { append, transaction, may_sync, info })
     }
 
     fn first_sequence(
         &self,
-        topic: &str,
-        header: &BatchHeader,
+        target: &mut Target,
+        producer_id: i64,
         origin: BatchOrigin,
     ) -> FirstSequence {
         if origin != (BatchOrigin::Kafka { may_resume: true }) {
-            FirstSequence::Zero
-        } else if self.node.may_have_lost_producer(topic, header.producer_id) {
-            FirstSequence::Any
-        } else {
-            FirstSequence::AnyIfEvicted
+            return FirstSequence::Zero;
         }
-    }
-
-    /// Waits until a batch has reached the requested durability, or its timeout expires.
-    pub(crate) async fn wait_for_append(
-        &self,
-        enqueued: PendingAppend,
-        request_id: u64,
-        topic: String,
-        partition: u32,
-    ) -> Result<v1::ProduceAck, BrokerError> {
-        let remaining = enqueued.expires_at.saturating_sub(self.clock.monotonic());
-        let timed_out =
-            || BrokerError::OutcomeUnknown { why: "the batch was not durable within its timeout" };
-        let outcome = tokio::time::timeout(remaining, enqueued.ticket).await;
-        let explain = |error| match (error, enqueued.mismatch) {
-            (BrokerError::InvalidBatch(_), Some(mismatch)) => {
-                self.schema_service.reject_mismatch(&topic, mismatch)
-            }
-            (error, _) => error,
-        };
-        let Appended { base_offset, leader_epoch, duplicate, append_time_ms } =
-            outcome.map_err(|_| timed_out())?.map_err(explain)?;
-        traces::record_publish_events(append_time_ms, &*self.clock);
-        if duplicate {
-            self.metrics.duplicate_acknowledged();
-        }
-        self.metrics.produced(u64::from(enqueued.records), enqueued.bytes);
-        enqueued.handle.traffic(|| self.metrics.topic(&topic)).produced(enqueued.bytes);
-        Ok(v1::ProduceAck {
-            request_id,
-            topic,
-            partition,
-            base_offset: wire_offset(base_offset),
-            record_count: enqueued.records,
-            leader_epoch,
-            duplicate,
-            reached: enqueued.acks.into(),
-            append_time_ms,
-            throttled_ms: 0,
-        })
+        target.lost_producer.take_if(|(id, _)| *id != producer_id);
+        let (_, may_be_lost) = *target.lost_producer.get_or_insert_with(|| {
+            (producer_id, self.node.may_have_lost_producer(&target.view.name, producer_id))
+        });
+        if may_be_lost { FirstSequence::Any } else { FirstSequence::AnyIfEvicted }
     }
 
     /// Validates a batch, and recompresses it if the topic has a different codec.
@@ -386,16 +375,12 @@ impl ProduceService {
     }
 }
 
-/// Awaits a step of validation. Each wait ends the caller's deferral, so a request with many batches
-/// that wait would get an inline sync for each.
-async fn forbid_sync_after_wait<F: Future + Unpin>(
-    mut step: F,
-    may_sync: &mut MaySync,
-) -> F::Output {
+/// Awaits `step`, and sets `has_waited` unless it was ready at once.
+async fn note_wait<F: Future + Unpin>(mut step: F, has_waited: &mut bool) -> F::Output {
     if let Some(output) = poll_immediate(&mut step).await {
         return output;
     }
-    *may_sync = MaySync::No;
+    *has_waited = true;
     step.await
 }
 

@@ -6,6 +6,7 @@ mod partitioning;
 pub(super) mod publish;
 mod restore;
 mod size_limits;
+pub(super) mod unit;
 
 use std::sync::Arc;
 

@@ -13,6 +13,7 @@ use highwater_proto::v1;
 use prost::Message;
 
 use super::ProduceService;
+use super::append::NewBatch;
 use super::partitioning::PartitionedBatches;
 use super::size_limits::batch_limits;
 use crate::access::{Principal, Resource, Right};
@@ -276,17 +277,11 @@ impl ProduceService {
             field: "partition".to_owned(),
             why: "is required for an encoded batch".to_owned(),
         })?;
-        let batch = v1::ProduceBatch {
-            request_id: 0,
-            topic: request.topic.clone(),
-            topic_id,
-            partition,
-            acks: request.acks,
-            batch: request.batch,
-            timeout_ms: request.timeout_ms,
-        };
-        let enqueued = self.enqueue(in_flight, batch, origin, mode, true).await?;
-        let ack = self.wait_for_append(enqueued, 0, request.topic, partition).await?;
+        let v1::ProduceRequest { topic, acks, timeout_ms, batch, .. } = request;
+        let (topic, topic_id) = (topic.as_str(), topic_id.as_str());
+        let batch = NewBatch { topic, topic_id, partition, acks, timeout_ms, batch, origin, mode };
+        let batch = self.admit_authorized(batch).await?;
+        let ack = self.append_one(in_flight, batch).await?;
         Ok(v1::ProduceResponse { acks: vec![ack] })
     }
 

@@ -15,6 +15,7 @@ mod schedules;
 mod schemas;
 mod scrape;
 mod transactions;
+mod workers;
 
 use std::fmt;
 
@@ -46,6 +47,8 @@ pub use schemas::SchemaUsage;
 use scrape::scrape_registry;
 pub use transactions::TransactionFigures;
 use transactions::TransactionSeries;
+use workers::WorkerSeries;
+pub(crate) use workers::WriteStage;
 
 /// Prefix of every series.
 const PREFIX: &str = "highwater";
@@ -173,7 +176,7 @@ pub struct Metrics {
     raft_messages_sent: Counter,
     raft_sent_bytes: Counter,
     raft_messages_dropped: Counter,
-    commit_seconds: Histogram,
+    workers: WorkerSeries,
     requests: Family<RequestLabels, Counter>,
     request_seconds: Family<MethodLabels, Histogram, fn() -> Histogram>,
     produce_batches: Counter,
@@ -244,7 +247,7 @@ impl Metrics {
             raft_messages_sent: Counter::default(),
             raft_sent_bytes: Counter::default(),
             raft_messages_dropped: Counter::default(),
-            commit_seconds: latency_histogram(),
+            workers: WorkerSeries::default(),
             requests: Family::default(),
             request_seconds: Family::new_with_constructor(latency_histogram),
             produce_batches: Counter::default(),
@@ -380,11 +383,7 @@ impl Metrics {
             "Raft messages dropped: a full queue, a broken stream, or not valid",
             self.raft_messages_dropped.clone(),
         );
-        registry.register(
-            "commit_seconds",
-            "Time from append to commit on the leader",
-            self.commit_seconds.clone(),
-        );
+        self.workers.register(registry);
     }
 
     fn register_requests(&mut self) {
@@ -542,11 +541,6 @@ impl Metrics {
     /// Counts dropped Raft messages.
     pub fn raft_messages_dropped(&self, n: u64) {
         self.raft_messages_dropped.inc_by(n);
-    }
-
-    /// Records the time from the arrival of an append to its commit.
-    pub fn commit_latency(&self, seconds: f64) {
-        self.commit_seconds.observe(seconds);
     }
 
     /// Counts a finished request. `seconds` is `None` for streams, whose duration is not a measure

@@ -164,7 +164,7 @@ impl LocalReplicas {
         fences: &Fences,
     ) -> (usize, usize) {
         let marked = self.out_of_service.lock();
-        let is_open = self.engine.in_service_predicate();
+        let is_open = |group| self.engine.is_in_service(group);
         let mut counts = (0, 0);
         for partition in metadata.topics.partitions() {
             let here = partition.replicas.iter().find(|(_, node)| *node == own);

@@ -3,7 +3,7 @@
 //! The engine owns the workers, the syncers and the hard-state journal. It knows neither topic
 //! names nor node addresses.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -16,8 +16,8 @@ use highwater_storage::{
     Compacted, Disk, DiskReserve, HardStateJournal, JournaledDisk, LogOptions, OpenSealed,
     RecycledFiles, Repair, StorageError, SyncedTree,
 };
-use parking_lot::{Mutex, RwLock};
-use tokio::sync::{mpsc, oneshot};
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::cleanup::compaction_policy::{SettingsRequest, SettingsSource};
 use super::cleanup::compactor::{self, CompactorConfig};
@@ -32,9 +32,13 @@ use super::handle::PartitionHandle;
 use super::runtime::background::BackgroundThread;
 use super::runtime::delayed_commits::DelayedCommits;
 use super::runtime::file_tasks::{self, FileTasks, SharedJournal};
+use super::runtime::flush::Output;
+use super::runtime::id_map::IdMap;
 use super::runtime::inbox::Inbox;
 use super::runtime::input::{Input, Queue};
 use super::runtime::peer_heartbeats::{Liveness, PeerHeartbeats};
+use super::runtime::pending_requests::PendingRequests;
+use super::runtime::sharded_map::ShardedMap;
 use super::runtime::sync_pacer::SyncUrgency;
 use super::runtime::syncer::Syncer;
 use super::runtime::worker::Worker;
@@ -85,7 +89,7 @@ pub struct EngineConfig {
     pub pulls: mpsc::UnboundedSender<SegmentTransfer>,
     /// The number of worker threads.
     pub workers: usize,
-    /// Whether runtime threads may fsync inline on a fast disk, at most one per worker at a time.
+    /// Whether runtime threads may fsync inline on a fast disk, one at a time.
     pub may_wait: bool,
     /// Seeds election timeouts.
     pub seed: u64,
@@ -110,6 +114,16 @@ fn disk_monitor(EngineConfig { disk, dir, reserve, clock, .. }: &EngineConfig) -
     DiskMonitor::new(Arc::clone(disk), dir.clone(), Arc::clone(reserve), Arc::clone(clock))
 }
 
+/// What all workers of a node share.
+pub(super) struct WorkerDeps {
+    pub(super) journal: Arc<SharedJournal>,
+    pub(super) heartbeats: Arc<PeerHeartbeats>,
+    pub(super) cluster_clock: Arc<ClusterClock>,
+    pub(super) file_tasks: FileTasks,
+    /// A permit for each runtime thread that may wait for the disk.
+    pub(super) inline_syncs: Arc<Semaphore>,
+}
+
 struct WorkerThread {
     inbox: Arc<Inbox>,
     /// The worker's tick count.
@@ -125,11 +139,11 @@ pub(super) struct Inner {
     /// The node's ID. It is 0 until assigned, and the node has no replicas until then.
     node: AtomicU64,
     feature_level: AtomicU32,
-    /// Written and copied to replicas only under the lock of `replicas`.
+    /// A new replica copies it under the lock of its shard, and so cannot miss a change.
     transaction_wait_ms: AtomicU32,
     workers: Vec<WorkerThread>,
     pub(super) journal: Arc<SharedJournal>,
-    replicas: RankedLock<RwLock<HashMap<u64, PartitionHandle>>>,
+    replicas: ShardedMap<PartitionHandle>,
     /// How many times a replica was taken out of service.
     removal_count: AtomicU64,
     heartbeats: Arc<PeerHeartbeats>,
@@ -169,19 +183,20 @@ impl Engine {
         mut config: EngineConfig,
         cluster_clock: Arc<ClusterClock>,
     ) -> Result<Self, StorageError> {
+        config.workers = config.workers.max(1);
+        config.metrics.set_replica_workers(config.workers);
         let groups = config.dir.join("groups");
         let created = config.disk.create_dir_all(&groups);
         created
             .and_then(|()| config.disk.sync_dir(&config.dir))
             .map_err(|source| StorageError::Io { operation: "create", path: groups, source })?;
         let file_system = config.disk.file_system_name(&config.dir).unwrap_or("unknown");
-        tracing::info!(dir = %config.dir.display(), file_system, "opening the logs");
+        tracing::info!(dir = %config.dir.display(), file_system, workers = config.workers, "opening the logs");
         let appends = open_append_journal(&config)?;
         config.disk = Arc::new(appends.clone());
         remove_unfinished(&*config.disk, &config.dir.join("groups"))?;
         let (journal, _) = HardStateJournal::open(Arc::clone(&config.disk), &config.dir)?;
         let journal = Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal)));
-        let heartbeats = Arc::new(PeerHeartbeats::default());
         let (file_tasks, receivers) = FileTasks::new();
         let start = |receiver| {
             let (journal, fatal) = (Arc::clone(&journal), Arc::clone(&config.fatal));
@@ -189,16 +204,12 @@ impl Engine {
             start_thread(&config, "chores".into(), body)
         };
         let file_threads = receivers.into_iter().map(start).collect::<Result<_, _>>()?;
-        let mut workers = Vec::new();
-        for number in 0..config.workers.max(1) {
-            workers.push(start_worker(
-                &config,
-                &journal,
-                (&heartbeats, &cluster_clock),
-                &file_tasks,
-                number,
-            )?);
-        }
+        let inline_syncs = Arc::new(Semaphore::new(config.may_wait.into()));
+        let heartbeats = Arc::default();
+        let deps = WorkerDeps { journal, heartbeats, cluster_clock, file_tasks, inline_syncs };
+        let workers = (0..config.workers).map(|number| start_worker(&config, &deps, number));
+        let workers = workers.collect::<Result<_, _>>()?;
+        let WorkerDeps { journal, heartbeats, cluster_clock, file_tasks, .. } = deps;
         let inner = Inner {
             disk_monitor: Arc::new(disk_monitor(&config)),
             spares: RecycledFiles::new(config.spare_bytes),
@@ -209,7 +220,7 @@ impl Engine {
             config,
             workers,
             journal,
-            replicas: RankedLock::new(Rank::Replicas, RwLock::default()),
+            replicas: ShardedMap::new(Rank::Replicas),
             removal_count: AtomicU64::new(0),
             heartbeats,
             cluster_clock,
@@ -410,7 +421,7 @@ impl Engine {
         let handle = PartitionHandle { shared, inbox, decompressor };
         // Hold the lock across both steps: once the worker has the replica, it may become leader,
         // and lookups must then find it.
-        let mut replicas = self.inner.replicas.write();
+        let mut replicas = self.inner.replicas.shard(group).write();
         let wait_ms = self.inner.transaction_wait_ms.load(Ordering::Relaxed);
         handle.shared.transaction_wait_ms.store(wait_ms, Ordering::Relaxed);
         handle.inbox.push(Input::Add(Box::new(replica)));
@@ -420,14 +431,12 @@ impl Engine {
 
     /// Returns a group's replica if it is in service on this node.
     pub fn get(&self, group: u64) -> Option<PartitionHandle> {
-        self.inner.replicas.read().get(&group).cloned()
+        self.inner.replicas.shard(group).read().get(&group).cloned()
     }
 
-    /// Returns a predicate for whether a group's replica is in service. It holds a read lock, so no
-    /// replica is added or removed while it lives.
-    pub(crate) fn in_service_predicate(&self) -> impl Fn(u64) -> bool + '_ {
-        let replicas = self.inner.replicas.read();
-        move |group| replicas.contains_key(&group)
+    /// Returns whether a group's replica is in service on this node.
+    pub(crate) fn is_in_service(&self, group: u64) -> bool {
+        self.inner.replicas.shard(group).read().contains_key(&group)
     }
 
     /// Whether writes fail for lack of space.
@@ -443,13 +452,13 @@ impl Engine {
 
     /// Returns the number of replicas in service on this node.
     pub fn count(&self) -> usize {
-        self.inner.replicas.read().len()
+        self.inner.replicas.shards().map(|shard| shard.read().len()).sum()
     }
 
     /// Returns all replicas in service on this node, ordered by group ID.
     pub fn all(&self) -> Vec<(u64, PartitionHandle)> {
-        let mut all: Vec<_> =
-            self.inner.replicas.read().iter().map(|(id, handle)| (*id, handle.clone())).collect();
+        let mut all = Vec::new();
+        self.inner.replicas.for_each(|group, handle| all.push((group, handle.clone())));
         all.sort_unstable_by_key(|(id, _)| *id);
         all
     }
@@ -460,8 +469,9 @@ impl Engine {
         if self.inner.workers.iter().all(|worker| worker.quarantines.load(Ordering::Relaxed) == 0) {
             return Vec::new();
         }
-        let replicas = self.inner.replicas.read();
-        replicas.iter().filter_map(|(id, handle)| Some((*id, handle.quarantined()?))).collect()
+        let mut all = Vec::new();
+        self.inner.replicas.for_each(|id, it| all.extend(it.quarantined().map(|why| (id, why))));
+        all
     }
 
     /// Sets the feature level that all nodes support, which allows entries that require it.
@@ -476,11 +486,10 @@ impl Engine {
     /// Sets the longest that retention waits for an open transaction.
     #[doc(hidden)]
     pub fn set_transaction_wait_ms(&self, wait_ms: u32) {
-        let replicas = self.inner.replicas.write();
         self.inner.transaction_wait_ms.store(wait_ms, Ordering::Relaxed);
-        for replica in replicas.values() {
+        self.inner.replicas.for_each(|_, replica| {
             replica.shared.transaction_wait_ms.store(wait_ms, Ordering::Relaxed);
-        }
+        });
     }
 
     /// Makes the compactor ask for a partition's current settings before each pass.
@@ -497,7 +506,7 @@ impl Engine {
     /// kept.
     pub(crate) async fn take_out_of_service(&self, group: u64) {
         let (done, removed) = oneshot::channel();
-        self.inner.replicas.write().remove(&group);
+        self.inner.replicas.shard(group).write().remove(&group);
         self.inner.removal_count.fetch_add(1, Ordering::Relaxed);
         self.worker(group).inbox.push(Input::Remove { group, done });
         let _ = removed.await;
@@ -530,8 +539,7 @@ impl Engine {
         self.inner.cluster_clock.record_peer(node, TimeReport { clock_ms, cluster_time_ms });
         let mut by_worker: Vec<Vec<Input>> =
             self.inner.workers.iter().map(|_| Vec::new()).collect();
-        let workers = by_worker.len() as u64;
-        let slot = |group: u64| usize::try_from(group % workers).unwrap_or(0);
+        let slot = |group: u64| worker_of(group, self.inner.workers.len());
         let urgency = SyncUrgency::of(&batch);
         for wire in batch.messages {
             let (group, wants_appended) = (wire.group_id, wire.wants_appended);
@@ -562,7 +570,9 @@ impl Engine {
                 continue;
             }
             let dropped = worker.inbox.submit_messages(inputs);
-            self.inner.config.metrics.raft_messages_dropped(dropped as u64);
+            if dropped > 0 {
+                self.inner.config.metrics.raft_messages_dropped(dropped as u64);
+            }
         }
     }
 
@@ -598,8 +608,8 @@ impl Engine {
         self.inner.scrubber.stop();
         self.inner.compactor.stop();
         self.inner.journal_flusher.stop();
+        self.inner.workers.iter().for_each(|worker| worker.inbox.push(Input::Stop));
         for worker in &self.inner.workers {
-            worker.inbox.push(Input::Stop);
             let mut threads = worker.threads.lock();
             // Join the worker first: it submits its final hard states before the syncer stops.
             for (n, thread) in threads.drain(..).enumerate() {
@@ -620,13 +630,11 @@ impl Engine {
         if let Err(error) = self.inner.appends.checkpoint_all() {
             tracing::error!(%error, "cannot sync journaled appends to their segments; the next start will replay them");
         }
-        self.inner.replicas.write().clear();
+        self.inner.replicas.shards().for_each(|shard| shard.write().clear());
     }
 
     fn worker(&self, group: u64) -> &WorkerThread {
-        let workers = &self.inner.workers;
-        let slot = usize::try_from(group % workers.len() as u64).unwrap_or(0);
-        &workers[slot]
+        &self.inner.workers[worker_of(group, self.inner.workers.len())]
     }
 
     pub(super) fn disk(&self) -> &Arc<dyn Disk> {
@@ -657,11 +665,11 @@ fn open_append_journal(config: &EngineConfig) -> Result<JournaledDisk, StorageEr
 /// Creates a worker and its syncer, without starting their threads.
 pub(super) fn new_worker(
     config: &EngineConfig,
-    journal: &Arc<SharedJournal>,
-    (heartbeats, cluster_clock): (&Arc<PeerHeartbeats>, &Arc<ClusterClock>),
-    file_tasks: &FileTasks,
+    deps: &WorkerDeps,
+    number: usize,
     inbox: Arc<dyn Queue>,
 ) -> Worker {
+    let WorkerDeps { journal, heartbeats, cluster_clock, file_tasks, inline_syncs } = deps;
     let now = config.clock.monotonic();
     Worker {
         inbox,
@@ -670,6 +678,7 @@ pub(super) fn new_worker(
             Arc::clone(&config.clock),
             Arc::clone(&config.metrics),
             file_tasks.clone(),
+            Arc::clone(inline_syncs),
             Arc::clone(&config.fatal),
         )),
         file_tasks: file_tasks.clone(),
@@ -685,13 +694,14 @@ pub(super) fn new_worker(
         reserve: Arc::clone(&config.reserve),
         fatal: Arc::clone(&config.fatal),
         leader_changed: Arc::clone(&config.leader_changed),
-        replicas: BTreeMap::new(),
-        pending: HashMap::new(),
-        next_token: 1,
+        is_first: number == 0,
+        replicas: IdMap::default(),
+        pending: PendingRequests::default(),
         dirty: Vec::new(),
         groups_with_progress: Vec::new(),
         retention_due: Vec::new(),
         awake: BTreeSet::new(),
+        asleep_reported: 0,
         wake_timers: BTreeMap::new(),
         heartbeats: Arc::clone(heartbeats),
         liveness: Liveness::default(),
@@ -701,23 +711,21 @@ pub(super) fn new_worker(
         shared_ticks: Arc::default(),
         quarantines: Arc::default(),
         delayed_commits: DelayedCommits::default(),
-        may_sync_inline: config.may_wait,
         next_tick: now + config.tick,
         next_retention: now + config.retention_check,
         inputs: Vec::new(),
+        output: Output::default(),
         now,
     }
 }
 
 fn start_worker(
     config: &EngineConfig,
-    journal: &Arc<SharedJournal>,
-    peers: (&Arc<PeerHeartbeats>, &Arc<ClusterClock>),
-    file_tasks: &FileTasks,
+    deps: &WorkerDeps,
     number: usize,
 ) -> Result<WorkerThread, StorageError> {
-    let inbox = Arc::new(Inbox::default());
-    let worker = new_worker(config, journal, peers, file_tasks, inbox.clone());
+    let inbox = Arc::new(Inbox::new(Arc::clone(&config.clock), config.workers));
+    let worker = new_worker(config, deps, number, inbox.clone());
     let syncer = Arc::clone(&worker.syncer);
     let (ticks, quarantines) = (Arc::clone(&worker.shared_ticks), Arc::clone(&worker.quarantines));
     inbox.attach(worker);

@@ -29,9 +29,12 @@ pub async fn with_deferred_inputs<T>(work: impl Future<Output = T>) -> T {
     DEFERRED.scope(RefCell::default(), work).await
 }
 
-/// Processes the inputs that this task has deferred so far. It may sync on this thread.
+/// Processes the inputs that this task has deferred so far. One worker may run and sync on this
+/// thread. The others are woken first, so that all of them work in parallel.
 pub fn process_deferred_inputs() {
-    while let Ok(Some((inbox, may_sync))) = DEFERRED.try_with(|all| all.borrow_mut().pop()) {
+    let pop = || DEFERRED.try_with(|all| all.borrow_mut().pop()).ok().flatten();
+    while let Some((inbox, may_sync)) = pop() {
+        std::iter::from_fn(pop).for_each(|(other, _)| other.process_on_own_thread());
         inbox.process(may_sync);
     }
 }

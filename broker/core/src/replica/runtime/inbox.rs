@@ -5,22 +5,28 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::batch::LARGE_BATCH_BYTES_MAX;
 use parking_lot::{Condvar, Mutex};
 
 use super::deferral;
-use super::input::{INLINE_BYTES_MAX, Input, MaySync, Queue};
+use super::input::{Arrivals, INLINE_BYTES_MAX, Input, MaySync, Queue};
 use super::worker::{IterationResult, Worker};
+use crate::env::Clock;
 use crate::locks::{Rank, RankedLock};
 
-/// Maximum payload bytes of queued Raft messages. Further messages are dropped, and raft resends
-/// them.
+/// Maximum payload bytes of a node's queued Raft messages, which its workers share equally. Further
+/// messages are dropped, and raft resends them.
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
+/// A worker's smallest share of [`MESSAGE_BYTES_MAX`].
+const MESSAGE_SHARE_BYTES_MIN: usize = 32 << 20;
+const _: () = assert!(LARGE_BATCH_BYTES_MAX <= MESSAGE_SHARE_BYTES_MIN);
 /// Maximum number of inputs that the submitting thread processes inline.
 const INLINE_INPUTS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 struct QueueState {
     inputs: Vec<Input>,
+    arrivals: Arrivals,
     /// Payload bytes of all queued inputs.
     bytes: usize,
     /// Payload bytes of the queued peer messages.
@@ -41,18 +47,10 @@ struct QueueState {
 pub struct Inbox {
     queue: RankedLock<Mutex<QueueState>>,
     arrived: Condvar,
+    clock: Arc<dyn Clock>,
+    message_bytes_max: usize,
     /// Locked by the thread that runs the worker. `None` before the start and after shutdown.
     worker: RankedLock<Mutex<Option<Worker>>>,
-}
-
-impl Default for Inbox {
-    fn default() -> Self {
-        Self {
-            queue: RankedLock::new(Rank::Leaf, Mutex::default()),
-            arrived: Condvar::new(),
-            worker: RankedLock::new(Rank::Worker, Mutex::default()),
-        }
-    }
 }
 
 impl std::fmt::Debug for Inbox {
@@ -62,6 +60,17 @@ impl std::fmt::Debug for Inbox {
 }
 
 impl Inbox {
+    /// Creates the queue for one of a node's `workers`.
+    pub(crate) fn new(clock: Arc<dyn Clock>, workers: usize) -> Self {
+        Self {
+            queue: RankedLock::new(Rank::Leaf, Mutex::default()),
+            arrived: Condvar::new(),
+            clock,
+            message_bytes_max: (MESSAGE_BYTES_MAX / workers).max(MESSAGE_SHARE_BYTES_MIN),
+            worker: RankedLock::new(Rank::Worker, Mutex::default()),
+        }
+    }
+
     /// Attaches the worker to the queue.
     pub fn attach(&self, worker: Worker) {
         *self.worker.lock() = Some(worker);
@@ -81,7 +90,7 @@ impl Inbox {
     ) {
         let is_small = {
             let mut queue = self.queue.lock();
-            inputs.into_iter().for_each(|input| queue.add(input));
+            inputs.into_iter().for_each(|input| queue.add(input, &*self.clock));
             queue.is_small()
         };
         self.defer_or_process(is_small, may_sync);
@@ -94,12 +103,12 @@ impl Inbox {
         let mut queue = self.queue.lock();
         for input in inputs {
             if matches!(input, Input::Step { .. })
-                && queue.message_bytes + input.bytes() > MESSAGE_BYTES_MAX
+                && queue.message_bytes + input.bytes() > self.message_bytes_max
             {
                 dropped += 1;
                 continue;
             }
-            queue.add(input);
+            queue.add(input, &*self.clock);
         }
         let is_small = queue.is_small();
         drop(queue);
@@ -110,6 +119,13 @@ impl Inbox {
     fn defer_or_process(self: &Arc<Self>, is_small: bool, may_sync: MaySync) {
         if !(is_small && deferral::try_defer(self, may_sync)) {
             self.process(may_sync);
+        }
+    }
+
+    /// Wakes the worker's thread for the queued inputs, unless an iteration is already triggered.
+    pub(crate) fn process_on_own_thread(&self) {
+        if self.queue.lock().trigger() {
+            self.arrived.notify_one();
         }
     }
 
@@ -190,7 +206,7 @@ impl Inbox {
 impl Queue for Inbox {
     fn push(&self, input: Input) {
         let mut queue = self.queue.lock();
-        queue.add(input);
+        queue.add(input, &*self.clock);
         if queue.trigger() {
             drop(queue);
             self.arrived.notify_one();
@@ -198,14 +214,15 @@ impl Queue for Inbox {
     }
 
     fn push_and_run(&self, input: Input) {
-        self.queue.lock().add(input);
+        self.queue.lock().add(input, &*self.clock);
         self.process(MaySync::No);
     }
 
-    fn take(&self, into: &mut Vec<Input>) {
+    fn take(&self, into: &mut Vec<Input>) -> Arrivals {
         let mut queue = self.queue.lock();
         (queue.bytes, queue.message_bytes, queue.is_triggered) = (0, 0, false);
         std::mem::swap(&mut queue.inputs, into);
+        std::mem::take(&mut queue.arrivals)
     }
 
     fn wake(&self) {
@@ -220,7 +237,7 @@ impl Queue for Inbox {
 }
 
 impl QueueState {
-    fn add(&mut self, input: Input) {
+    fn add(&mut self, input: Input, clock: &dyn Clock) {
         if self.closed {
             return;
         }
@@ -228,6 +245,11 @@ impl QueueState {
         self.bytes += bytes;
         if matches!(input, Input::Step { .. }) {
             self.message_bytes += bytes;
+        }
+        if input.sync_urgency().is_some() {
+            self.arrivals.write.get_or_insert_with(|| clock.monotonic());
+        } else if matches!(&input, Input::Synced(points) if !points.is_empty()) {
+            self.arrivals.synced.get_or_insert_with(|| clock.monotonic());
         }
         self.inputs.push(input);
     }

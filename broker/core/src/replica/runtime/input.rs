@@ -2,6 +2,7 @@
 //! decides when and on which thread they are processed.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use highwater_proto::internal::{AppendedAck, Quiesce};
 use highwater_proto::v1::Acks;
@@ -31,12 +32,21 @@ pub trait Queue: Debug + Send + Sync {
     /// Never syncs inline.
     fn push_and_run(&self, input: Input);
     /// Drains the queue.
-    fn take(&self, into: &mut Vec<Input>);
+    fn take(&self, into: &mut Vec<Input>) -> Arrivals;
     /// Wakes the worker's thread so that it recomputes its deadline.
     fn wake(&self);
     /// Returns whether the queue is empty.
     #[cfg(any(test, feature = "test-util"))]
     fn is_empty(&self) -> bool;
+}
+
+/// When the oldest queued inputs of two kinds arrived, on the monotonic clock.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Arrivals {
+    /// A proposal, or a leader's entries.
+    pub(crate) write: Option<Duration>,
+    /// The result of a sync.
+    pub(crate) synced: Option<Duration>,
 }
 
 /// A group's sync point, and the number of the last `Ready` that it covers.

@@ -7,20 +7,20 @@
 //! A failed fsync is never retried. The node stops instead, because the kernel may have marked the
 //! unwritten pages clean.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_storage::{SyncPoint, sync_group};
 use parking_lot::{Condvar, Mutex};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
+use super::id_map::IdMap;
 use super::input::{GroupSyncPoint, INLINE_BYTES_MAX, Input, MaySync, Queue};
 use super::sync_pacer::{Backlog, Delay, SyncPacer};
 use crate::env::Clock;
 use crate::locks::{Rank, RankedLock};
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, WriteStage};
 
 /// The most Raft groups that a runtime thread syncs inline.
 const INLINE_GROUPS_MAX: usize = 64;
@@ -29,7 +29,9 @@ const INLINE_GROUPS_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct PendingSync {
     /// The `Ready` number and sync point of each group. A later point covers an earlier one.
-    points: BTreeMap<u64, (u64, SyncPoint)>,
+    points: IdMap<(u64, SyncPoint)>,
+    /// When the oldest of the points was requested.
+    requested_at: Option<Duration>,
     journal: bool,
     /// Checkpoints of entries that this sync makes durable, by group.
     checkpoints: Vec<(u64, FileTask)>,
@@ -49,10 +51,12 @@ impl PendingSync {
         self.points.is_empty() && self.has_only_points()
     }
 
-    /// Takes the sync points of the logs.
+    /// Takes the sync points of the logs, ordered by group.
     pub(crate) fn take_points(&mut self) -> Vec<GroupSyncPoint> {
         let point = |(group, (number, point))| GroupSyncPoint { group, number, point };
-        std::mem::take(&mut self.points).into_iter().map(point).collect()
+        let mut points: Vec<_> = self.points.drain().map(point).collect();
+        points.sort_unstable_by_key(|point| point.group);
+        points
     }
 }
 
@@ -99,6 +103,8 @@ pub(crate) struct SyncRequest {
     pub(crate) checkpoints: Vec<(u64, FileTask)>,
     /// The appends that the points cover.
     pub(crate) backlog: Backlog,
+    /// The monotonic time of the request.
+    pub(crate) requested_at: Duration,
 }
 
 /// A worker's queue of pending syncs.
@@ -109,6 +115,8 @@ pub(crate) struct Syncer {
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     file_tasks: FileTasks,
+    /// Limits the runtime threads that all of the node's syncers block together.
+    inline_syncs: Arc<Semaphore>,
     /// Called once, with the reason, when the node must stop.
     fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
@@ -119,6 +127,7 @@ impl Syncer {
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
         file_tasks: FileTasks,
+        inline_syncs: Arc<Semaphore>,
         fatal: Arc<dyn Fn(String) + Send + Sync>,
     ) -> Self {
         Self {
@@ -128,6 +137,7 @@ impl Syncer {
             clock,
             metrics,
             file_tasks,
+            inline_syncs,
             fatal,
         }
     }
@@ -142,7 +152,9 @@ impl Syncer {
         let mut state = self.state.lock();
         let is_idle = !state.running && !state.is_aborted && !state.is_due();
         let pending = &mut state.pending;
+        pending.points.reserve(request.points.len());
         for synced in request.points {
+            pending.requested_at.get_or_insert(request.requested_at);
             pending.points.insert(synced.group, (synced.number, synced.point));
         }
         pending.journal |= request.journal;
@@ -154,9 +166,11 @@ impl Syncer {
             && pending.backlog.bytes <= INLINE_BYTES_MAX as u64
             && pending.points.len() <= INLINE_GROUPS_MAX
             && state.pacer.allows_inline()
+            && let Ok(thread) = Arc::clone(&self.inline_syncs).try_acquire_owned()
         {
             let pending = state.begin();
-            return Some(InlineSyncPermit { syncer: Arc::clone(self), pending, is_done: false });
+            let syncer = Arc::clone(self);
+            return Some(InlineSyncPermit { syncer, pending, is_done: false, _thread: thread });
         }
         self.wake_if_due(&state);
         None
@@ -290,6 +304,9 @@ impl Syncer {
         sync_group(&points)?;
         let now = self.clock.monotonic();
         self.metrics.sync_done((now - started).as_secs_f64(), points.len());
+        let requested_at = pending.requested_at.unwrap_or(started);
+        self.metrics.write_stage(WriteStage::SyncWait, requested_at, started);
+        self.metrics.write_stage(WriteStage::Sync, started, now);
         let mut state = self.state.lock();
         let in_flight = pending.backlog.entries + state.pending.backlog.entries;
         state.pacer.record_sync(now - started, in_flight, now);
@@ -303,6 +320,7 @@ pub(crate) struct InlineSyncPermit {
     syncer: Arc<Syncer>,
     pending: PendingSync,
     is_done: bool,
+    _thread: OwnedSemaphorePermit,
 }
 
 impl InlineSyncPermit {
@@ -335,7 +353,10 @@ mod tests {
 
     /// Starts a syncer thread. Returns the syncer, a channel that signals the thread's exit, and a
     /// point to sync.
-    fn start(disk: &SimDisk) -> (Arc<Syncer>, mpsc::Receiver<()>, GroupSyncPoint) {
+    fn start(
+        disk: &SimDisk,
+        inline_syncs: Arc<Semaphore>,
+    ) -> (Arc<Syncer>, mpsc::Receiver<()>, GroupSyncPoint) {
         let dir = Path::new("data");
         disk.create_dir_all(dir).unwrap();
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -354,12 +375,13 @@ mod tests {
         let (file_tasks, _) = FileTasks::new();
         let journal = Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal)));
         let clock = Arc::new(SystemClock::new());
-        let syncer = Syncer::new(journal, clock, Arc::default(), file_tasks, Arc::new(|_| {}));
+        let syncer =
+            Syncer::new(journal, clock, Arc::default(), file_tasks, inline_syncs, Arc::new(|_| {}));
         let syncer = Arc::new(syncer);
         let (end, exited) = mpsc::channel();
         let running = Arc::clone(&syncer);
         spawn_thread("sync", move || {
-            running.run(&Inbox::default());
+            running.run(&Inbox::new(Arc::new(SystemClock::new()), 1));
             let _ = end.send(());
         })
         .unwrap();
@@ -375,7 +397,7 @@ mod tests {
     fn thread_exits_after_a_failed_or_abandoned_inline_sync() {
         for fails in [true, false] {
             let disk = SimDisk::new(1);
-            let (syncer, exited, synced) = start(&disk);
+            let (syncer, exited, synced) = start(&disk, Semaphore::new(2).into());
             let copy = || GroupSyncPoint { point: synced.point.clone(), ..synced };
             let permit = begin_inline(&syncer, copy()).expect("no other sync is running");
             assert!(begin_inline(&syncer, copy()).is_none(), "one at a time");
@@ -396,8 +418,20 @@ mod tests {
     }
 
     #[test]
+    fn syncers_of_a_node_block_one_runtime_thread_at_a_time() {
+        let shared = Arc::new(Semaphore::new(1));
+        let [first, second, third] =
+            [1, 2, 3].map(|seed| start(&SimDisk::new(seed), Arc::clone(&shared)));
+        let permit = begin_inline(&first.0, first.2).unwrap();
+        assert!(begin_inline(&second.0, second.2).is_none());
+        permit.sync().unwrap();
+        assert!(begin_inline(&third.0, third.2).is_some());
+        [first.0, second.0, third.0].iter().for_each(|syncer| syncer.stop());
+    }
+
+    #[test]
     fn thread_keeps_running_after_a_successful_inline_sync() {
-        let (syncer, exited, synced) = start(&SimDisk::new(1));
+        let (syncer, exited, synced) = start(&SimDisk::new(1), Semaphore::new(1).into());
         assert_eq!(begin_inline(&syncer, synced).unwrap().sync().unwrap().len(), 1);
         syncer.stop();
         exited.recv_timeout(Duration::from_secs(60)).expect("the thread stops on request");

@@ -4,38 +4,37 @@
 //! sends one request to the syncer, one batch to each peer node, and the responses to clients. It
 //! never waits for an fsync or a socket.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use highwater_proto::internal::{GroupMessage, PeerBatch};
-use highwater_storage::{DiskReserve, HardState};
-use litemap::LiteMap;
+use highwater_proto::internal::PeerBatch;
+use highwater_storage::DiskReserve;
 use raft::eraftpb::Message;
 use tokio::sync::mpsc;
 
 use super::delayed_commits::DelayedCommits;
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
+use super::flush::Output;
+use super::id_map::IdMap;
 use super::input::{GroupSyncPoint, Input, MaySync, Queue};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
+use super::pending_requests::PendingRequests;
 use super::responder::Responder;
 use super::sync_pacer::SyncUrgency;
 use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
 use super::worker_replica::Replica;
 use crate::env::Clock;
 use crate::error::BrokerError;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, WriteStage};
 use crate::replica::cleanup::retention;
-use crate::replica::convert;
-use crate::replica::core::{Core, CoreResponse, Effects, Proposal};
+use crate::replica::core::{Core, Effects, Proposal};
 use crate::replica::files::full_disk::DiskMonitor;
 use crate::replica::options::{PeerSender, SegmentTransfer};
 use crate::replica::watch::Wakeups;
 use crate::time::{ClusterClock, TimeReport};
 
-/// Payload bytes at which a peer batch is sent and a new one started.
-const PEER_BATCH_BYTES: usize = 3 << 20;
 /// Retention checks between two deletions of acknowledged records within a segment.
 const ACKNOWLEDGED_TRIM_CHECKS: u32 = 9;
 /// Ticks between attempts to refill the disk reserve.
@@ -47,9 +46,6 @@ const SEND_CLOCK_TICKS: u64 = 32;
 /// Ticks between writes of log progress to the journal. The recorded progress reveals lost entries
 /// when a log is opened.
 const PROGRESS_TICKS: u64 = 16;
-
-/// The response channel and arrival time of each pending request, by token.
-type PendingRequests = HashMap<u64, (Responder, Duration)>;
 
 /// The action that the calling thread must take after an iteration.
 pub(crate) enum IterationResult {
@@ -77,10 +73,12 @@ pub struct Worker {
     pub(crate) disk: DiskMonitor,
     pub(crate) fatal: Arc<dyn Fn(String) + Send + Sync>,
     pub(crate) leader_changed: Arc<dyn Fn(u64, u64, u64) + Send + Sync>,
-    /// Boxed, because B-tree nodes are about half empty and the values are large.
-    pub replicas: BTreeMap<u64, Box<Replica>>,
-    pub pending: PendingRequests,
-    pub(crate) next_token: u64,
+    /// This worker does the node's periodic work: it sends the time and refills the disk reserve.
+    pub(crate) is_first: bool,
+    /// Boxed, because the table is partly empty and the values are large.
+    pub(crate) replicas: IdMap<Box<Replica>>,
+    pub(crate) pending: PendingRequests,
+    /// The groups that this iteration must flush.
     pub dirty: Vec<u64>,
     /// Groups with log progress to record in the journal.
     pub(crate) groups_with_progress: Vec<u64>,
@@ -89,6 +87,8 @@ pub struct Worker {
     pub(crate) retention_due: Vec<u64>,
     /// The groups that tick.
     pub(crate) awake: BTreeSet<u64>,
+    /// This worker's share of the node's gauge of sleeping replicas.
+    pub(crate) asleep_reported: usize,
     /// Sleeping groups, by the tick of their next check. Some may have woken since.
     pub(crate) wake_timers: BTreeMap<u64, Vec<u64>>,
     pub(crate) heartbeats: Arc<PeerHeartbeats>,
@@ -102,12 +102,11 @@ pub struct Worker {
     pub(crate) quarantines: Arc<AtomicU64>,
     /// Commit messages that have not been sent yet.
     pub(crate) delayed_commits: DelayedCommits,
-    /// Whether submitting threads may fsync inline on a fast disk.
-    pub(crate) may_sync_inline: bool,
     pub(crate) next_tick: Duration,
     pub(crate) next_retention: Duration,
     /// The input buffer, reused between iterations.
     pub inputs: Vec<Input>,
+    pub(crate) output: Output,
     /// When the current iteration started.
     pub now: Duration,
 }
@@ -120,12 +119,22 @@ impl Worker {
         due_at.saturating_sub(self.clock.monotonic())
     }
 
+    /// Returns the worker's groups in ascending order.
+    pub(crate) fn groups(&self) -> Vec<u64> {
+        let mut groups: Vec<u64> = self.replicas.keys().copied().collect();
+        groups.sort_unstable();
+        groups
+    }
+
     /// Runs one iteration over all queued inputs. On the worker's own thread, it also
     /// ticks and applies retention.
     pub(crate) fn run_once(&mut self, may_sync: MaySync, on_own_thread: bool) -> IterationResult {
         let mut inputs = std::mem::take(&mut self.inputs);
-        self.inbox.take(&mut inputs);
+        let arrivals = self.inbox.take(&mut inputs);
         self.now = self.clock.monotonic();
+        if let Some(arrived_at) = arrivals.write {
+            self.metrics.write_stage(WriteStage::Inbox, arrived_at, self.now);
+        }
         let urgency = inputs.iter().filter_map(Input::sync_urgency).max();
         for input in inputs.drain(..) {
             if matches!(input, Input::Stop) {
@@ -144,7 +153,7 @@ impl Worker {
         }
         if on_own_thread && now >= self.next_retention {
             self.next_retention = now + self.retention_check;
-            self.retention_due = self.replicas.keys().copied().collect();
+            self.retention_due = self.groups();
         }
         if on_own_thread {
             self.apply_retention();
@@ -152,6 +161,9 @@ impl Worker {
         self.propose();
         let none_delayed = self.delayed_commits.due_at().is_none();
         let result = self.flush(may_sync, urgency.unwrap_or(SyncUrgency::Awaited));
+        if let Some(synced_at) = arrivals.synced {
+            self.metrics.write_stage(WriteStage::Respond, synced_at, self.clock.monotonic());
+        }
         let started_delaying = none_delayed && self.delayed_commits.due_at().is_some();
         if !on_own_thread && (started_delaying || !self.retention_due.is_empty()) {
             self.inbox.wake();
@@ -231,6 +243,7 @@ impl Worker {
             }
             Input::Add(replica) => {
                 let group = replica.shared.group;
+                self.awake.remove(&group);
                 let known = self.replicas.entry(group).insert_entry(replica);
                 known.into_mut().core.set_feature_level(self.feature_level);
                 self.with_core(group, Core::start);
@@ -304,13 +317,11 @@ impl Worker {
 
     /// Registers a request and returns the token that its response will carry.
     fn register_request(&mut self, group: u64, response: Responder) -> Option<(u64, &mut Replica)> {
-        let token = self.next_token;
-        self.next_token += 1;
         let Some(replica) = self.replicas.get_mut(&group) else {
             response.send(Err(BrokerError::NotLeader { leader: None }));
             return None;
         };
-        self.pending.insert(token, (response, self.now));
+        let token = self.pending.register(response, self.now);
         mark_dirty(&mut self.dirty, replica);
         Some((token, replica))
     }
@@ -353,7 +364,7 @@ impl Worker {
             let rejection = BrokerError::NotLeader { leader: None };
             replica.effects.responses.push((token, Err(rejection)));
         }
-        self.respond(replica.effects.responses);
+        self.pending.respond(replica.effects.responses, self.now, &self.metrics);
         // Wake the readers that wait for its records.
         let mut wakeups = Wakeups::default();
         replica.shared.view.send_modify(|view| {
@@ -373,7 +384,8 @@ impl Worker {
 
     /// Calls every core, and marks those that the call woke up.
     fn for_each_core(&mut self, mut call: impl FnMut(&mut Core, &mut Effects)) {
-        for replica in self.replicas.values_mut() {
+        for group in self.groups() {
+            let Some(replica) = self.replicas.get_mut(&group) else { continue };
             let was_asleep = replica.core.is_asleep();
             call(&mut replica.core, &mut replica.effects);
             if was_asleep && !replica.core.is_asleep() {
@@ -385,7 +397,9 @@ impl Worker {
     fn tick(&mut self) {
         self.ticks += 1;
         self.shared_ticks.store(self.ticks, Ordering::Relaxed);
-        self.refill_reserve();
+        if self.is_first {
+            self.refill_reserve();
+        }
         for change in self.liveness.tick(&self.heartbeats, self.election_ticks) {
             match change {
                 Change::Unresponsive(node) => {
@@ -393,7 +407,9 @@ impl Worker {
                 }
                 Change::Responsive(node) => {
                     self.for_each_core(|core, effects| core.node_responsive(node, effects));
-                    self.send_clock([node]);
+                    if self.is_first {
+                        self.send_clock([node]);
+                    }
                 }
             }
         }
@@ -401,22 +417,27 @@ impl Worker {
         if self.ticks.is_multiple_of(PROGRESS_TICKS) {
             self.record_progress();
         }
-        if self.ticks.is_multiple_of(SEND_CLOCK_TICKS) {
+        if self.is_first && self.ticks.is_multiple_of(SEND_CLOCK_TICKS) {
             self.send_clock(self.liveness.live().iter().copied());
         }
-        self.metrics.replicas_asleep(self.replicas.len() - self.awake.len());
+        let asleep = self.replicas.len() - self.awake.len();
+        self.metrics.replicas_asleep_changed(self.asleep_reported, asleep);
+        self.asleep_reported = asleep;
+        let mut elections_started = 0;
         for group in &self.awake {
             let Some(replica) = self.replicas.get_mut(group) else { continue };
-            replica.core.tick(self.liveness.live(), &mut replica.effects);
+            if replica.tick(self.liveness.live()) {
+                mark_dirty(&mut self.dirty, replica);
+            }
             // Staggered, so that thousands of groups do not all refresh on the same tick.
             if (self.ticks + group).is_multiple_of(FOLLOWERS_TICKS) && replica.core.is_leader() {
                 *replica.shared.followers.lock() = replica.core.followers();
             }
             let elections = replica.core.elections();
-            self.metrics.elections_started(elections - replica.elections_counted);
+            elections_started += elections - replica.elections_counted;
             replica.elections_counted = elections;
-            mark_dirty(&mut self.dirty, replica);
         }
+        self.metrics.elections_started(elections_started);
     }
 
     /// Records the progress of logs that have advanced, repeating until they are fully committed. A
@@ -455,19 +476,6 @@ impl Worker {
         }
     }
 
-    /// Updates whether a replica needs ticks after an iteration, and sets its timer if it sleeps.
-    fn update_sleep_state(&mut self, group: u64) {
-        let Some(replica) = self.replicas.get_mut(&group) else { return };
-        if let Some(tick) = replica.wake_timer.update(&replica.core, self.ticks) {
-            self.wake_timers.entry(tick).or_default().push(group);
-        }
-        if replica.core.is_asleep() {
-            self.awake.remove(&group);
-        } else {
-            self.awake.insert(group);
-        }
-    }
-
     /// Refills the disk reserve once there is space, which lets publishing resume.
     fn refill_reserve(&self) {
         let was_intact = self.reserve.is_intact();
@@ -500,7 +508,7 @@ impl Worker {
         for group in &self.dirty {
             let Some(replica) = self.replicas.get_mut(group) else { continue };
             if !replica.proposals.is_empty() {
-                let proposals = std::mem::take(&mut replica.proposals);
+                let proposals = replica.proposals.drain(..);
                 replica.core.propose(proposals, now_ms, &mut replica.effects);
             }
             if !replica.read_index_tokens.is_empty() {
@@ -537,155 +545,12 @@ impl Worker {
             mark_dirty(&mut self.dirty, replica);
             let trim = replica.acknowledged_trim.check(&mut replica.core, wait_ms, now, trim_delay);
             if let Some(offset) = proposal.max(trim) {
-                let token = self.next_token;
-                self.next_token += 1;
+                let token = self.pending.unused_token();
                 let body = crate::replica::core::ProposalBody::AdvanceLogStart(offset);
                 replica.proposals.push(Proposal { token, body });
                 mark_dirty(&mut self.dirty, replica);
             }
         }
-    }
-
-    /// Executes an iteration's effects. The sync starts first, and runs while messages and
-    /// responses are sent.
-    fn flush(&mut self, may_sync: MaySync, urgency: SyncUrgency) -> IterationResult {
-        let mut request = SyncRequest::default();
-        request.backlog.urgency = urgency;
-        let mut hard_states: Vec<(u64, HardState)> = Vec::new();
-        let mut batches: LiteMap<u64, PeerBatch> = LiteMap::new();
-        let mut bytes: LiteMap<u64, usize> = LiteMap::new();
-        let mut responses = Vec::new();
-        let mut messages = self.delayed_commits.take_due(self.now);
-        for group in std::mem::take(&mut self.dirty) {
-            let Some(replica) = self.replicas.get_mut(&group) else { continue };
-            replica.dirty = false;
-            let effects = std::mem::take(&mut replica.effects);
-            if let Some(persist) = effects.persist {
-                let key = replica.core.journal_key();
-                hard_states.extend(persist.hard_state.map(|hard_state| (key, hard_state)));
-                let (number, point) = (persist.number, persist.point);
-                request.points.push(GroupSyncPoint { group, number, point });
-            }
-            for checkpoint in effects.checkpoints {
-                let files = replica.core.files().clone();
-                let task = FileTask::Checkpoint(files, replica.core.reader(), Box::new(checkpoint));
-                request.checkpoints.push((group, task));
-            }
-            if let Some(discard) = effects.discard {
-                let worker = Arc::clone(&self.inbox);
-                self.file_tasks.submit(group, FileTask::Discard { group, discard, worker });
-            }
-            for discarded in effects.discarded {
-                self.file_tasks.submit(group, FileTask::Remove(discarded));
-            }
-            request.backlog.bytes += effects.appended_bytes;
-            request.backlog.entries += effects.appended_entries;
-            if effects.appended_entries > 0 {
-                self.metrics.append_done(effects.appended_bytes, effects.appended_entries);
-                if !replica.has_progress {
-                    replica.has_progress = true;
-                    self.groups_with_progress.push(group);
-                }
-                if replica.settings.retention_bytes.is_some()
-                    && replica.core.log_mut().active_first_index() != replica.retention_checked_at
-                {
-                    self.retention_due.push(group);
-                }
-            }
-            for outbound in effects.messages {
-                // Every node waits for metadata commits, so never delay those.
-                let to_send = if replica.core.has_state_machine() {
-                    Some(outbound)
-                } else {
-                    self.delayed_commits.delay_if_commit_only(group, outbound, self.now)
-                };
-                messages.extend(to_send.map(|outbound| (group, outbound)));
-            }
-            for ack in effects.appended {
-                if let Some(node) = replica.core.node_of(ack.to_replica) {
-                    batches.entry(node).or_default().appended.push(ack);
-                }
-            }
-            for quiesce in effects.quiesces {
-                if let Some(node) = replica.core.node_of(quiesce.to_replica) {
-                    batches.entry(node).or_default().quiesces.push(quiesce);
-                }
-            }
-            publish(replica, &self.metrics, &*self.leader_changed, &self.quarantines);
-            responses.extend(effects.responses);
-            self.update_sleep_state(group);
-        }
-        for (group, outbound) in messages {
-            let Some(replica) = self.replicas.get(&group) else { continue };
-            let Some(node) = replica.core.node_of(outbound.message.to) else { continue };
-            let size = bytes.entry(node).or_insert(0);
-            *size += outbound.message.entries.iter().map(|e| e.data.len()).sum::<usize>();
-            let batch = batches.entry(node).or_default();
-            batch.may_delay_sync = urgency == SyncUrgency::Background;
-            batch.messages.push(GroupMessage {
-                group_id: group,
-                message: Some(convert::to_wire(outbound.message)),
-                wants_appended: outbound.wants_appended,
-            });
-            if *size >= PEER_BATCH_BYTES {
-                let sent = std::mem::take(batch);
-                send(&*self.outbox, &self.metrics, &*self.inbox, node, sent, *size);
-                *size = 0;
-            }
-        }
-        // Do not sync inline if that would delay outgoing messages or responses.
-        let has_output = !responses.is_empty() || !batches.is_empty();
-        let is_awaited = urgency == SyncUrgency::Awaited;
-        let sync_inline = self.may_sync_inline && is_awaited && !has_output;
-        let may_sync = if sync_inline { may_sync } else { MaySync::No };
-        let result = self.start_sync(request, &hard_states, may_sync);
-        if matches!(result, IterationResult::Stopped) {
-            return result;
-        }
-        for (node, batch) in batches {
-            if batch != PeerBatch::default() {
-                let size = bytes.get(&node).copied().unwrap_or(0);
-                send(&*self.outbox, &self.metrics, &*self.inbox, node, batch, size);
-            }
-        }
-        self.respond(responses);
-        result
-    }
-
-    fn respond(&mut self, responses: Vec<(u64, Result<CoreResponse, BrokerError>)>) {
-        let now = self.clock.monotonic();
-        for (token, response) in responses {
-            if let Some((waiting, since)) = self.pending.remove(&token) {
-                if response
-                    .as_ref()
-                    .is_ok_and(|response| !matches!(response, CoreResponse::LeadershipConfirmed(_)))
-                {
-                    self.metrics.commit_latency(now.saturating_sub(since).as_secs_f64());
-                }
-                waiting.send(response);
-            }
-        }
-    }
-
-    fn start_sync(
-        &mut self,
-        mut request: SyncRequest,
-        hard_states: &[(u64, HardState)],
-        may_sync: MaySync,
-    ) -> IterationResult {
-        if !hard_states.is_empty() {
-            if let Err(error) = self.journal.lock().put(hard_states) {
-                // Without the journal, no vote may be cast and no entry of a new term acknowledged.
-                (self.fatal)(format!("the hard-state journal cannot be written: {error}"));
-                return IterationResult::Stopped;
-            }
-            request.journal = true;
-        }
-        if !request.journal && request.checkpoints.is_empty() && request.points.is_empty() {
-            return IterationResult::Nothing;
-        }
-        let permit = self.syncer.submit(request, may_sync);
-        permit.map_or(IterationResult::Nothing, IterationResult::SyncInline)
     }
 
     /// Writes the hard state and progress of stopping replicas to the journal.
@@ -704,7 +569,7 @@ impl Worker {
     /// Saves all hard states on shutdown, which speeds up the next start and lets it detect lost
     /// entries.
     fn finish(&mut self) {
-        self.save(self.replicas.values().map(|replica| &replica.core));
+        self.save(self.groups().iter().map(|group| &self.replicas[group].core));
         self.syncer.submit(SyncRequest { journal: true, ..SyncRequest::default() }, MaySync::No);
     }
 }
@@ -719,58 +584,5 @@ fn mark_dirty(dirty: &mut Vec<u64>, replica: &mut Replica) {
     if !replica.dirty {
         replica.dirty = true;
         dirty.push(replica.shared.group);
-    }
-}
-
-fn send(
-    outbox: &dyn PeerSender,
-    metrics: &Metrics,
-    inbox: &dyn Queue,
-    node: u64,
-    batch: PeerBatch,
-    bytes: usize,
-) {
-    let messages = batch.messages.len() as u64;
-    if outbox.send(node, batch) {
-        metrics.raft_messages_sent(messages, bytes as u64);
-    } else {
-        metrics.raft_messages_dropped(messages);
-        inbox.push(Input::Unreachable { node });
-    }
-}
-
-/// Publishes a replica's changed state to readers and request routing.
-fn publish(
-    replica: &mut Replica,
-    metrics: &Metrics,
-    leader_changed: &(dyn Fn(u64, u64, u64) + Send + Sync),
-    quarantines: &AtomicU64,
-) {
-    replica.shared.durable_applied.store(replica.core.durable_applied_index(), Ordering::Release);
-    if let Some(members) = replica.core.take_changed_members() {
-        *replica.shared.members.write() = Arc::new(members);
-        *replica.shared.followers.lock() = replica.core.followers();
-    }
-    if let Some(transactions) = replica.core.take_changed_transactions() {
-        *replica.shared.transactions.lock() = transactions;
-    }
-    let now = replica.core.view();
-    let mut before = now;
-    let mut wakeups = Wakeups::default();
-    replica.shared.view.send_if_modified(|view| {
-        before = std::mem::replace(view, now);
-        replica.shared.watchers.view_changed(&before, &now, &mut wakeups);
-        before != now
-    });
-    if (before.leader, before.term, before.is_leader) != (now.leader, now.term, now.is_leader) {
-        metrics.leader_changes(u64::from(before.leader != now.leader && now.leader != 0));
-        let node = replica.core.leader_node().unwrap_or(0);
-        leader_changed(replica.shared.group, node, now.term);
-        *replica.shared.followers.lock() = replica.core.followers();
-    }
-    if let Some(quarantine) = replica.core.quarantined()
-        && replica.shared.quarantined.set(quarantine.clone()).is_ok()
-    {
-        quarantines.fetch_add(1, Ordering::Relaxed);
     }
 }

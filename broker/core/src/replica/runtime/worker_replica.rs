@@ -1,5 +1,6 @@
 //! A replica's Raft [`Core`], together with the state that its worker thread keeps for it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
@@ -14,6 +15,9 @@ use crate::replica::core::{Core, Effects, Proposal, WakeTimer};
 use crate::replica::options::PartitionSettings;
 use crate::replica::watch::Watchers;
 
+/// The most items for which an awake replica keeps each of its buffers between iterations.
+const BUFFER_ITEMS_MAX: usize = 4;
+
 /// A replica as its worker thread holds it.
 pub struct Replica {
     pub(crate) core: Core,
@@ -24,6 +28,8 @@ pub struct Replica {
     /// Tokens of this iteration's ReadIndex requests, which share one round.
     pub(crate) read_index_tokens: Vec<u64>,
     pub dirty: bool,
+    /// Whether the replica is among those that its worker ticks.
+    pub(crate) is_ticking: bool,
     /// The log has advanced since its progress was last recorded in the journal.
     pub has_progress: bool,
     pub(crate) wake_timer: WakeTimer,
@@ -68,6 +74,7 @@ impl Replica {
             proposals: Vec::new(),
             read_index_tokens: Vec::new(),
             dirty: false,
+            is_ticking: false,
             has_progress: false,
             wake_timer: WakeTimer::default(),
             is_fetching_segments: false,
@@ -76,6 +83,56 @@ impl Replica {
             future_segments: FutureSegments::default(),
             acknowledged_trim: AcknowledgedTrim::default(),
         }
+    }
+
+    /// Ticks the core, and returns whether there is anything to flush. Most ticks only count.
+    pub(crate) fn tick(&mut self, live: &BTreeSet<u64>) -> bool {
+        let role = |core: &Core| (core.is_leader(), core.elections());
+        let before = role(&self.core);
+        self.core.tick(live, &mut self.effects);
+        let has_changed = self.dirty
+            || role(&self.core) != before
+            || self.core.is_asleep()
+            || self.core.quarantined().is_some()
+            || self.has_effects();
+        debug_assert!(
+            has_changed || self.core.view() == *self.shared.view.borrow(),
+            "a tick without effects changed the view"
+        );
+        has_changed
+    }
+
+    fn has_effects(&self) -> bool {
+        let Effects {
+            persist,
+            checkpoints,
+            discard,
+            discarded,
+            messages,
+            appended,
+            quiesces,
+            responses,
+            // These imply `persist`.
+            appended_bytes: _,
+            appended_entries: _,
+        } = &self.effects;
+        let file_tasks = checkpoints.len() + discarded.len();
+        let outputs = messages.len() + appended.len() + quiesces.len() + responses.len();
+        persist.is_some() || discard.is_some() || file_tasks + outputs > 0
+    }
+
+    /// Frees the drained buffers that have grown large, and all of a sleeping replica's.
+    pub(crate) fn trim_buffers(&mut self) {
+        fn trim<T>(buffer: &mut Vec<T>, items_max: usize) {
+            if buffer.capacity() > items_max {
+                buffer.shrink_to_fit();
+            }
+        }
+        let items_max = if self.is_ticking { BUFFER_ITEMS_MAX } else { 0 };
+        trim(&mut self.proposals, items_max);
+        trim(&mut self.effects.messages, items_max);
+        trim(&mut self.effects.appended, items_max);
+        trim(&mut self.effects.responses, items_max);
     }
 }
 

@@ -128,7 +128,7 @@ impl Cluster<'_> {
     /// Confirms that a running node leads `group`, with a ReadIndex round.
     pub fn confirm_leadership(&mut self, node: u64, group: u64) -> Pending<()> {
         let (response, confirmed) = oneshot::channel();
-        self.running(node).worker.inbox.push(Input::ReadIndex { group, response });
+        self.running(node).worker(group).inbox.push(Input::ReadIndex { group, response });
         let stopped = BrokerError::NotLeader { leader: None };
         Box::pin(async { confirmed.await.unwrap_or(Err(stopped)).map(drop) })
     }

@@ -1,4 +1,4 @@
-//! A simulated machine: a disk, clocks, and a process that runs a real broker worker.
+//! A simulated machine: a disk, clocks, and a process that runs real broker workers.
 //!
 //! This module starts, stops and schedules the process. The world injects the faults.
 
@@ -26,6 +26,7 @@ use crate::replica::core::{
 use crate::replica::engine::PartitionSettings;
 use crate::replica::files::checkpoint::ReplicaFiles;
 use crate::replica::runtime::input::{Input, MaySync};
+use crate::replica::runtime::worker::Worker;
 use crate::replica::state::producers::Producers;
 
 pub(super) const SLICE_MS: i64 = 10;
@@ -52,6 +53,7 @@ pub(super) struct RunConfig {
     /// The cluster's feature level, if the run needs a particular one.
     pub(super) feature_level: Option<u32>,
     pub(super) injected_bug: Option<InjectedBug>,
+    pub(super) varies_workers: bool,
 }
 
 pub(super) struct Machine {
@@ -135,8 +137,10 @@ impl Machine {
         let mut state = format!(
             "node {node}, replica {replica:?}, dead {is_dead}, starts in {starts_in}, paused for {paused_for}"
         );
-        for (group, replica) in self.running.iter().flat_map(|running| &running.worker.replicas) {
-            let core = &replica.core;
+        let Some(running) = &self.running else { return state };
+        state += &format!(", {} workers", running.worker_count);
+        for group in running.workers().flat_map(Worker::groups) {
+            let core = running.core(group);
             let status = (core.election_state(), core.view(), core.members());
             state += &format!("\n  group {group}: {status:?}");
         }
@@ -297,7 +301,7 @@ impl Machine {
         running.set_time(now, wall_ms);
         let skips_sync = run_config.injected_bug == Some(InjectedBug::SkipSync);
         running.run_disk_tasks(now, self.slow_until > now, skips_sync, random);
-        let is_starting = running.worker.replicas.is_empty();
+        let is_starting = running.worker(MAIN_GROUP).replicas.is_empty();
         let mut outcome = IterationEffects::default();
         if run_config.injected_bug == Some(InjectedBug::UnconfirmedRead)
             && !is_starting
@@ -314,50 +318,42 @@ impl Machine {
         }
         let mut snapshots = Vec::new();
         for node in self.unreachable.drain(..) {
-            running.worker.inbox.push(Input::Unreachable { node });
+            running.workers().for_each(|worker| worker.inbox.push(Input::Unreachable { node }));
         }
         for packet in self.inbox.drain(..) {
             running.receive(packet, run_config.injected_bug, &mut snapshots);
             if run_config.injected_bug == Some(InjectedBug::VoteTwice) && !is_starting {
-                running.worker.run_once(MaySync::No, false);
+                running.worker_mut(MAIN_GROUP).run_once(MaySync::No, false);
                 running.core_mut(MAIN_GROUP).forget_vote();
             }
         }
         if run_config.injected_bug == Some(InjectedBug::NeverWake) {
             // Injected bug: all nodes appear alive, and sleep timers never fire.
             let nodes = 1..=run_config.nodes + SPARE_MACHINES;
-            nodes.for_each(|node| running.worker.heartbeats.record_peer(node, 1));
-            running.worker.wake_timers.clear();
+            nodes.for_each(|node| running.first_worker().heartbeats.record_peer(node, 1));
+            running.worker_mut(MAIN_GROUP).wake_timers.clear();
         }
         let mut transfers = Vec::new();
         while let Some((group, to)) = self.transfers.pop_first() {
             let (response, chosen) = oneshot::channel();
-            running.worker.inbox.push(Input::Transfer { group, to, response });
+            running.worker(group).inbox.push(Input::Transfer { group, to, response });
             transfers.push((group, chosen));
         }
         for (group, Proposal { token, body }) in self.proposals.drain(..) {
-            running.submit(token, |it| Input::Propose { group, body, response: it.into() });
+            running.submit(group, token, |it| Input::Propose { group, body, response: it.into() });
         }
         for (group, token) in self.read_requests.drain(..) {
-            running.submit(token, |response| Input::ReadIndex { group, response });
+            running.submit(group, token, |response| Input::ReadIndex { group, response });
         }
-        // Retention runs only on the worker's own thread, which other threads wake for it.
-        let is_due =
-            running.worker.until_due().is_zero() || !running.worker.retention_due.is_empty();
-        if !is_due && running.worker.inbox.is_empty() && outcome.responses.is_empty() {
+        if !running.has_work() && outcome.responses.is_empty() {
             return None;
         }
-        let capture =
-            |group: &u64| PreviousState::capture(running, *group, run_config.injected_bug);
-        let before: Vec<PreviousState> = running.worker.replicas.keys().map(capture).collect();
-        let ticks = running.worker.ticks;
-        // A submitting thread may sync inline. The worker's own thread never does.
-        let sync_inline = !is_due
-            && !is_starting
-            && !skips_sync
-            && self.slow_until <= now
-            && random.random_range(0..2) == 0;
-        running.run_worker(if sync_inline { MaySync::Yes } else { MaySync::No });
+        let groups = run_config.partitions.ids().filter(|_| !is_starting);
+        let capture = |group| PreviousState::capture(running, group, run_config.injected_bug);
+        let before: Vec<PreviousState> = groups.map(capture).collect();
+        let ticks = running.first_worker().ticks;
+        let may_sync_inline = !is_starting && !skips_sync && self.slow_until <= now;
+        running.run_workers(|| may_sync_inline && random.random_range(0..2) == 0);
         for before in before {
             let core = running.core_mut(before.group);
             before.compare(core, &snapshots, &mut outcome, counters);
@@ -367,14 +363,15 @@ impl Machine {
             let node = chosen.try_recv().ok().flatten().and_then(|replica| core.node_of(replica));
             outcome.transfers.extend(node.map(|node| (group, node, core.view().term)));
         }
-        let beats = running.worker.ticks / u64::from(HEARTBEAT_TICKS);
+        let beats = running.first_worker().ticks / u64::from(HEARTBEAT_TICKS);
         outcome.heartbeat_due = beats != ticks / u64::from(HEARTBEAT_TICKS);
         running.collect_output(self.node, &mut outcome);
         outcome.stopped = running.fault.lock().take();
         for group in run_config.partitions.ids() {
             let core = running.core(group);
             if let Some(quarantine) = core.quarantined() {
-                let reserve = if running.worker.reserve.is_intact() { "unused" } else { "in use" };
+                let reserve =
+                    if running.first_worker().reserve.is_intact() { "unused" } else { "in use" };
                 let why =
                     format!("group {group}: {}; the disk reserve is {reserve}", quarantine.why);
                 outcome.stopped.get_or_insert(why);
@@ -394,7 +391,7 @@ impl Machine {
     /// it restarts.
     pub(super) fn fill_disk(&mut self, until: u64, free_bytes: u64) -> bool {
         let is_whole =
-            self.running.as_ref().is_some_and(|running| running.worker.reserve.is_intact());
+            self.running.as_ref().is_some_and(|running| running.first_worker().reserve.is_intact());
         let can_fill = is_whole && self.full_until == 0;
         if can_fill {
             self.full_until = until;
@@ -406,8 +403,10 @@ impl Machine {
     /// Shuts the process down cleanly, saving the state that speeds up the next start.
     pub(super) fn shut_down(&mut self, now: u64, random: &mut SmallRng) {
         let Some(running) = &mut self.running else { return };
-        running.worker.inbox.push(Input::Stop);
-        running.worker.run_once(MaySync::No, true);
+        for worker in running.workers_mut() {
+            worker.inbox.push(Input::Stop);
+            worker.run_once(MaySync::No, true);
+        }
         // Each step is longer than any disk operation, so it completes the running operations and
         // starts the queued ones.
         for time in 1..=4 {
@@ -432,7 +431,7 @@ struct PreviousState {
 
 impl PreviousState {
     fn capture(running: &Process, group: u64, injected_bug: Option<InjectedBug>) -> Self {
-        let (core, inbox_was_empty) = (running.core(group), running.worker.inbox.is_empty());
+        let (core, inbox_was_empty) = (running.core(group), running.worker(group).inbox.is_empty());
         let reader = core.reader();
         let last = reader.last_index();
         let saves_producers = injected_bug == Some(InjectedBug::ReuseOffset);

@@ -131,6 +131,7 @@ impl World {
             partitions: partitions.into_iter().collect(),
             feature_level: feature.as_ref().map(|feature| feature.feature_level()),
             injected_bug: faults.injected_bug,
+            varies_workers: faults.varies_workers,
         };
         let all = 1..=nodes + SPARE_MACHINES;
         let machines = all.map(|node| (node, Machine::new(node, random.random())));

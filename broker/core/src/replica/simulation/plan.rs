@@ -50,6 +50,8 @@ pub(super) struct Faults {
     /// Restricts the run to one kind of fault event.
     pub(super) only: Option<FaultEvent>,
     pub(super) injected_bug: Option<InjectedBug>,
+    /// Whether each start of a process picks 1, 2 or 8 workers. Runs with an injected bug use one.
+    pub(super) varies_workers: bool,
 }
 
 impl Faults {
@@ -60,6 +62,7 @@ impl Faults {
         mean_interval_slices: None,
         only: None,
         injected_bug: None,
+        varies_workers: false,
     };
 
     /// Enables all kinds of faults, at rates that depend on the seed.
@@ -72,6 +75,7 @@ impl Faults {
             mean_interval_slices: Some(u64::from(pick(random, [200, 350, 600]))),
             only: None,
             injected_bug: None,
+            varies_workers: false,
         }
     }
 }

@@ -1,6 +1,7 @@
-//! A simulated broker process: a real worker with its replicas, and the disk operations of its
+//! A simulated broker process: real workers with their replicas, and the disk operations of their
 //! helper threads.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, LazyLock};
@@ -11,7 +12,7 @@ use highwater_storage::{Disk, DiskReserve, HardStateJournal, StorageError};
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::SmallRng;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::groups::PerGroup;
 use super::machine::{
@@ -27,11 +28,13 @@ use crate::error::BrokerError;
 use crate::locks::{Rank, RankedLock};
 use crate::metrics::Metrics;
 use crate::replica::core::{Core, CoreResponse};
-use crate::replica::engine::{EngineConfig, PeerSender, SegmentTransfer, new_worker};
+use crate::replica::engine::{
+    EngineConfig, PeerSender, SegmentTransfer, WorkerDeps, new_worker, worker_of,
+};
 use crate::replica::members::Members;
 use crate::replica::runtime::file_tasks::{self, FileTask, FileTasks};
 use crate::replica::runtime::inbox::Inbox;
-use crate::replica::runtime::input::{Input, MaySync};
+use crate::replica::runtime::input::{Input, MaySync, Queue};
 use crate::replica::runtime::sync_pacer::SyncUrgency;
 use crate::replica::runtime::syncer::PendingSync;
 use crate::replica::runtime::worker::{IterationResult, Worker};
@@ -42,6 +45,7 @@ use crate::time::{ClusterClock, TimeReport};
 const SLICE: Duration = Duration::from_millis(SLICE_MS.unsigned_abs());
 const TICK: Duration = Duration::from_millis(SLICE_MS.unsigned_abs() * SLICES_PER_TICK);
 const TICKS_PER_RETENTION_CHECK: u32 = 40;
+const WORKER_COUNTS: [usize; 3] = [1, 2, 8];
 
 /// Shared by all machines, because metrics are unused here and take longer to create than a
 /// machine.
@@ -56,17 +60,16 @@ pub(super) struct Storage {
     pub(super) reserve: Arc<DiskReserve>,
 }
 
-/// A running process: a real worker, with its helper threads driven by the simulated clock.
+/// A running process: real workers, with their helper threads driven by the simulated clock.
 pub(super) struct Process {
-    pub(super) worker: Worker,
-    inbox: Arc<Inbox>,
+    pub(super) worker_count: usize,
+    /// By number: the first worker, and those that have groups. The rest would have no effect.
+    workers: BTreeMap<usize, SimulatedWorker>,
     clock: Arc<MachineClock>,
-    /// The batches that the worker has sent.
+    /// The batches that the workers have sent.
     sent: Arc<RecordingSender>,
     /// The reason for a fatal error, if any.
     pub(super) fault: Arc<Mutex<Option<String>>>,
-    /// The running sync, and the slice in which it completes.
-    syncing: Option<(u64, PendingSync)>,
     /// The simulated file threads.
     files: Vec<FileThread>,
     /// Response channels, by token.
@@ -74,6 +77,24 @@ pub(super) struct Process {
     /// Receives segment transfer requests, which never occur here.
     _pulls: mpsc::UnboundedReceiver<SegmentTransfer>,
     pub(super) replicas: PerGroup<WatchedReplica>,
+}
+
+struct SimulatedWorker {
+    worker: Worker,
+    inbox: Arc<Inbox>,
+    /// The running sync, and the slice in which it completes.
+    syncing: Option<(u64, PendingSync)>,
+}
+
+impl SimulatedWorker {
+    /// Whether the worker's own thread has work. Only that thread ticks and applies retention.
+    fn is_due(&self) -> bool {
+        self.worker.until_due().is_zero() || !self.worker.retention_due.is_empty()
+    }
+
+    fn has_work(&self) -> bool {
+        self.is_due() || !self.inbox.is_empty()
+    }
 }
 
 /// What the world has seen of a replica since its process started.
@@ -125,8 +146,8 @@ impl PeerSender for RecordingSender {
 }
 
 impl Process {
-    /// Starts a worker, which adds the replicas in its first iteration. `time` is the current slice
-    /// and the wall clock.
+    /// Starts the workers, which add the replicas in their first iteration. `time` is the current
+    /// slice and the wall clock.
     pub(super) fn new(
         node: u64,
         Storage { disk, journal, reserve }: Storage,
@@ -141,6 +162,8 @@ impl Process {
             (Arc::new(RecordingSender::default()), Arc::<Mutex<Option<String>>>::default());
         let (pulls, _pulls) = mpsc::unbounded_channel();
         let fatal_reason = Arc::clone(&fault);
+        let choice = usize::from(seed.to_be_bytes()[0]) % WORKER_COUNTS.len();
+        let worker_count = if run_config.varies_workers { WORKER_COUNTS[choice] } else { 1 };
         let config = EngineConfig {
             dir: DATA_DIR.into(),
             node,
@@ -152,7 +175,7 @@ impl Process {
             spare_bytes: 0,
             compaction_map_bytes: 0,
             pulls,
-            workers: 1,
+            workers: worker_count,
             may_wait: true,
             seed,
             disk,
@@ -166,23 +189,30 @@ impl Process {
         let (files, receivers) = FileTasks::new();
         let cluster_clock =
             ClusterClock::standalone(Arc::clone(&config.clock), Arc::clone(&METRICS));
-        let peers = (&Arc::default(), &Arc::new(cluster_clock));
-        let inbox = Arc::<Inbox>::default();
-        let mut worker = new_worker(
-            &config,
-            &Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal))),
-            peers,
-            &files,
-            Arc::<Inbox>::clone(&inbox),
-        );
-        worker.next_tick = clock.monotonic()
-            + SLICE * u32::try_from(seed % SLICES_PER_TICK).expect("the value fits in u32");
-        if let Some(level) = run_config.feature_level {
-            worker.inbox.push(Input::FeatureLevel(level));
-        }
+        let deps = WorkerDeps {
+            journal: Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal))),
+            heartbeats: Arc::default(),
+            cluster_clock: Arc::new(cluster_clock),
+            file_tasks: files,
+            inline_syncs: Arc::new(Semaphore::new(1)),
+        };
+        let start_worker = |number| {
+            let inbox = Arc::new(Inbox::new(clock.clone(), worker_count));
+            let mut worker = new_worker(&config, &deps, number, inbox.clone());
+            worker.next_tick = clock.monotonic()
+                + SLICE * u32::try_from(seed % SLICES_PER_TICK).expect("the value fits in u32");
+            if let Some(level) = run_config.feature_level {
+                inbox.push(Input::FeatureLevel(level));
+            }
+            (number, SimulatedWorker { worker, inbox, syncing: None })
+        };
+        let numbers: BTreeSet<usize> =
+            cores.iter().map(|core| worker_of(core.group(), worker_count)).chain([0]).collect();
+        let workers: BTreeMap<_, _> = numbers.into_iter().map(start_worker).collect();
         for core in cores {
             let settings = run_config.partitions[core.group()];
-            worker.inbox.push(Input::Add(Box::new(Replica::new(core, settings, node))));
+            let inbox = &workers[&worker_of(core.group(), worker_count)].inbox;
+            inbox.push(Input::Add(Box::new(Replica::new(core, settings, node))));
         }
         let thread = |receiver| FileThread { receiver, in_progress: None };
         let watched = |_| WatchedReplica {
@@ -191,12 +221,11 @@ impl Process {
             elections_counted: 0,
         };
         Self {
-            worker,
-            inbox,
+            worker_count,
+            workers,
             clock,
             sent,
             fault,
-            syncing: None,
             files: receivers.into_iter().map(thread).collect(),
             waiting: Vec::new(),
             _pulls,
@@ -208,27 +237,60 @@ impl Process {
         self.clock.set(now, wall_ms);
     }
 
+    /// Returns the first worker, which also gives access to what all of them share.
+    pub(super) fn first_worker(&self) -> &Worker {
+        &self.workers[&0].worker
+    }
+
+    pub(super) fn workers(&self) -> impl Iterator<Item = &Worker> {
+        self.workers.values().map(|it| &it.worker)
+    }
+
+    pub(super) fn workers_mut(&mut self) -> impl Iterator<Item = &mut Worker> {
+        self.workers.values_mut().map(|it| &mut it.worker)
+    }
+
+    /// Returns the worker that drives `group`.
+    pub(super) fn worker(&self, group: u64) -> &Worker {
+        &self.workers[&worker_of(group, self.worker_count)].worker
+    }
+
+    pub(super) fn worker_mut(&mut self, group: u64) -> &mut Worker {
+        let number = worker_of(group, self.worker_count);
+        &mut self.workers.get_mut(&number).expect("the group has a worker").worker
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        self.workers.values().any(SimulatedWorker::has_work)
+    }
+
     pub(super) fn core(&self, group: u64) -> &Core {
-        &self.worker.replicas[&group].core
+        &self.worker(group).replicas[&group].core
     }
 
     pub(super) fn core_mut(&mut self, group: u64) -> &mut Core {
-        &mut self.worker.replicas.get_mut(&group).expect("the process has every group").core
+        &mut self
+            .worker_mut(group)
+            .replicas
+            .get_mut(&group)
+            .expect("the process has every group")
+            .core
     }
 
     /// Returns a replica's handle. No worker is attached to the inbox, so what the handle submits
     /// waits for the machine's next iteration.
     pub(super) fn handle(&self, group: u64) -> PartitionHandle {
         PartitionHandle {
-            shared: Arc::clone(&self.worker.replicas[&group].shared),
-            inbox: Arc::clone(&self.inbox),
+            shared: Arc::clone(&self.worker(group).replicas[&group].shared),
+            inbox: Arc::clone(&self.workers[&worker_of(group, self.worker_count)].inbox),
             decompressor: Arc::clone(&DECOMPRESSOR),
         }
     }
 
     /// Checks a replica with its group's oracle, unless it is quarantined.
     pub(super) fn observe(&mut self, group: u64, oracle: &mut Oracle) -> Observations {
-        let core = &self.worker.replicas[&group].core;
+        let worker = &self.workers[&worker_of(group, self.worker_count)].worker;
+        let core = &worker.replicas[&group].core;
         match core.quarantined() {
             Some(_) => Observations::default(),
             None => oracle.observe(core, &mut self.replicas[group].view),
@@ -237,7 +299,7 @@ impl Process {
 
     /// Returns a group's membership if it has changed since the last call.
     pub(super) fn take_changed_members(&mut self, group: u64) -> Option<Arc<Members>> {
-        let now = Arc::clone(&self.worker.replicas[&group].shared.members.read());
+        let now = Arc::clone(&self.worker(group).replicas[&group].shared.members.read());
         let seen = &mut self.replicas[group].members;
         if seen.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &now)) {
             return None;
@@ -262,12 +324,13 @@ impl Process {
 
     pub(super) fn submit(
         &mut self,
+        group: u64,
         token: u64,
         input: impl FnOnce(oneshot::Sender<Result<CoreResponse, BrokerError>>) -> Input,
     ) {
         let (response, waiting) = oneshot::channel();
         self.waiting.push((token, waiting));
-        self.worker.inbox.push(input(response));
+        self.worker(group).inbox.push(input(response));
     }
 
     /// Completes the disk operations that are due, and starts the queued ones.
@@ -278,24 +341,26 @@ impl Process {
         skips_sync: bool,
         random: &mut SmallRng,
     ) {
-        let Self { worker, syncing, files, .. } = self;
-        if let Some((_, mut pending)) = syncing.take_if(|(due, _)| *due <= now) {
-            let synced = match skips_sync {
-                true => Some(pending.take_points()),
-                false => worker.syncer.try_sync(&mut pending),
-            };
-            if let Some(synced) = synced {
-                worker.syncer.complete(synced, pending, &*worker.inbox);
-            }
-        }
         let mut completion_time = || match is_slow {
             true => now + random.random_range(20..150),
             false => now + random.random_range(1..4),
         };
-        if syncing.is_none() {
-            *syncing = worker.syncer.take_now().map(|pending| (completion_time(), pending));
+        for SimulatedWorker { worker, syncing, .. } in self.workers.values_mut() {
+            if let Some((_, mut pending)) = syncing.take_if(|(due, _)| *due <= now) {
+                let synced = match skips_sync {
+                    true => Some(pending.take_points()),
+                    false => worker.syncer.try_sync(&mut pending),
+                };
+                if let Some(synced) = synced {
+                    worker.syncer.complete(synced, pending, &*worker.inbox);
+                }
+            }
+            if syncing.is_none() {
+                *syncing = worker.syncer.take_now().map(|pending| (completion_time(), pending));
+            }
         }
-        for thread in files {
+        let worker = &self.workers[&0].worker;
+        for thread in &mut self.files {
             if let Some((_, tasks)) = thread.in_progress.take_if(|(due, _)| *due <= now) {
                 // A broker tolerates a failed checkpoint, but here only a full disk may cause one.
                 // Writing it again below is a no-op.
@@ -314,15 +379,19 @@ impl Process {
         }
     }
 
-    /// Runs one worker iteration, either as its own thread or as a submitting thread that may sync
-    /// inline.
-    pub(super) fn run_worker(&mut self, may_sync: MaySync) {
-        let result = self.worker.run_once(may_sync, may_sync == MaySync::No);
-        if let IterationResult::SyncInline(permit) = result
-            && let Some(points) = permit.sync()
-        {
-            // Defer this to the next iteration, so that the oracle observes each one separately.
-            self.worker.inbox.push(Input::Synced(points));
+    /// Runs one iteration of each worker that has work: as its own thread, or if `is_inline`
+    /// returns true, as a submitting thread that may sync inline.
+    pub(super) fn run_workers(&mut self, mut is_inline: impl FnMut() -> bool) {
+        for simulated in self.workers.values_mut().filter(|it| it.has_work()) {
+            let on_own_thread = simulated.is_due() || !is_inline();
+            let may_sync = if on_own_thread { MaySync::No } else { MaySync::Yes };
+            let result = simulated.worker.run_once(may_sync, on_own_thread);
+            if let IterationResult::SyncInline(permit) = result
+                && let Some(points) = permit.sync()
+            {
+                // Defer this to the next iteration, so that the oracle observes each separately.
+                simulated.inbox.push(Input::Synced(points));
+            }
         }
     }
 
@@ -334,17 +403,21 @@ impl Process {
         injected_bug: Option<InjectedBug>,
         snapshots: &mut Vec<(u64, u64)>,
     ) {
-        let worker = &self.worker;
-        let input = match packet {
+        let worker = self.first_worker();
+        let (group, input) = match packet {
             Packet::Raft { group, message, from_node: node, wants_appended, urgency } => {
                 worker.heartbeats.record_peer(node, 0);
                 let snapshot = message.snapshot.as_ref().and_then(|it| it.metadata.as_ref());
                 snapshots.extend(snapshot.map(|metadata| (group, metadata.index)));
                 let message = convert::from_wire(*message).expect("peers send valid messages");
-                Input::Step { group, node, message, wants_appended, urgency }
+                (group, Input::Step { group, node, message, wants_appended, urgency })
             }
-            Packet::Appended { ack, from_node: node } => Input::PeerAppended { node, ack },
-            Packet::Quiesce { incoming, from_node: node } => Input::Quiesce { node, incoming },
+            Packet::Appended { ack, from_node: node } => {
+                (ack.group_id, Input::PeerAppended { node, ack })
+            }
+            Packet::Quiesce { incoming, from_node: node } => {
+                (incoming.group_id, Input::Quiesce { node, incoming })
+            }
             Packet::Clock { from_node, report } => {
                 return worker.cluster_clock.record_peer(from_node, report);
             }
@@ -353,7 +426,7 @@ impl Process {
                 return worker.heartbeats.record_peer(from_node, boots);
             }
         };
-        worker.inbox.push(input);
+        self.worker(group).inbox.push(input);
     }
 }
 

@@ -43,6 +43,10 @@ impl Runs {
         World::new(seed, (self.workload)(), |random| Faults { injected_bug, ..Faults::all(random) })
     }
 
+    fn world_with_varying_workers(&self, seed: u64) -> World {
+        World::new(seed, (self.workload)(), |it| Faults { varies_workers: true, ..Faults::all(it) })
+    }
+
     /// Runs the seeds selected by the environment, and prints the event counts.
     pub fn check_seeds(&self) {
         let first = env_or("HIGHWATER_SIMULATION_FIRST", 1);
@@ -59,7 +63,7 @@ impl Runs {
         let mut sum = Counters::default();
         let mut failed = Vec::new();
         for seed in first..first + seeds {
-            match run(self.world(seed, None), seconds) {
+            match run(self.world_with_varying_workers(seed), seconds) {
                 Ok(world) => sum.add_all(&world.counters),
                 Err(why) => {
                     println!(
@@ -84,7 +88,8 @@ impl Runs {
     /// Checks that the same seed gives an identical trace, and another seed a different one.
     pub fn check_traces(&self, seconds: u64) {
         let trace = |seed| {
-            let world = run(self.world(seed, None), seconds).unwrap_or_else(|why| panic!("{why}"));
+            let world = run(self.world_with_varying_workers(seed), seconds)
+                .unwrap_or_else(|why| panic!("{why}"));
             (world.trace, world.digest, world.counters)
         };
         let (a, b) = (trace(42), trace(42));

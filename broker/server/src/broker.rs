@@ -193,6 +193,7 @@ impl Broker {
             confirmation: config.to_confirmation_policy(),
             finalize_after_ms: config.cluster_finalize_after_ms,
             internal_replication_factor: config.groups.offsets_replication_factor,
+            workers: config.node_workers,
             cluster_clock: Arc::clone(&clock),
         };
         // Recovery blocks on file reads.

@@ -28,7 +28,7 @@ use highwater_proto::batch::BATCH_BYTES_MAX;
 use highwater_proto::typed::excerpt;
 use litemap::LiteMap;
 
-use crate::cluster::{ConfirmationPolicy, NodeConfig, NodeId};
+use crate::cluster::{ConfirmationPolicy, NodeConfig, NodeId, WORKERS_MAX};
 
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
@@ -342,6 +342,8 @@ pub struct Config {
     pub traces: TracesSection,
     /// Log lines.
     pub log: LogSection,
+    /// `node.workers`: the threads that drive replicas; `None`: one for every two available cores.
+    pub node_workers: Option<usize>,
     /// `cluster.finalize_after_ms`: how long a completed upgrade can be rolled back.
     pub cluster_finalize_after_ms: u64,
     /// `auth.metadata_age_ms_max`: how long a node that is cut off keeps serving clients.
@@ -552,6 +554,9 @@ impl Config {
         self.validate_oidc()?;
         let conflict =
             |key: &str, why: String| Err(ConfigError::Conflict { key: key.to_owned(), why });
+        if self.node_workers.is_some_and(|workers| !(1..=WORKERS_MAX).contains(&workers)) {
+            return conflict("node.workers", format!("must be from 1 to {WORKERS_MAX}"));
+        }
         if self.raft.election_ticks <= 2 * self.raft.heartbeat_ticks {
             let minimum = 2 * self.raft.heartbeat_ticks + 1;
             return conflict(

@@ -35,6 +35,8 @@ pub(crate) fn quick_config(dir: &TempDir) -> Config {
     highwater_broker::open_files::raise_limit();
     let mut config = Config::in_process(dir.path());
     config.raft.tick_ms = 10;
+    // Tests that count syncs must not depend on the number of cores.
+    config.node_workers = Some(1);
     config.node.shutdown_ms_max = 2_000;
     config.groups.offsets_partitions = INTERNAL_PARTITIONS;
     config.transactions.partitions = INTERNAL_PARTITIONS;

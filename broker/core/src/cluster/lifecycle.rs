@@ -42,13 +42,14 @@ use super::view::shared_view::SharedView;
 use super::{METADATA_GROUP, NodeId};
 use crate::env::spawn_thread;
 use crate::error::BrokerError;
+use crate::replica::engine::workers_for;
 use crate::replica::{
     Engine, EngineConfig, NewReplica, PartitionSettings, PeerSender, ReplicaError, SegmentTransfer,
 };
 use crate::time::ClusterClock;
 
-/// Threads that drive replicas.
-const WORKERS: usize = 1;
+/// The smallest runtime that can spare a thread for inline syncs.
+const INLINE_SYNC_THREADS_MIN: usize = 3;
 /// Interval between bootstrap rounds, and between registration attempts.
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval at which this node re-announces the groups it leads, in case a message was lost.
@@ -80,6 +81,7 @@ impl Node {
             confirmation: ConfirmationPolicy::default(),
             finalize_after_ms: FINALIZE_AFTER_MS,
             internal_replication_factor: config.default_replication_factor,
+            workers: None,
             cluster_clock: Arc::new(clock),
         };
         Self::start_with(config, deps, extensions)
@@ -149,8 +151,10 @@ impl Node {
         let shaper = Arc::<Shaper>::default();
         let sender =
             PeerStreamSender { streams: Arc::clone(&deps.streams), shaper: Arc::clone(&shaper) };
-        let engine =
+        let mut engine =
             engine_config(id, &config, &deps, &reserve, &leadership, &fault, (sender, pulls));
+        engine.workers = extensions.workers.unwrap_or(engine.workers);
+        deps.streams.set_streams_per_peer(engine.workers);
         let engine = Engine::start_with(engine, Arc::clone(&cluster_clock)).map_err(failed)?;
         let directory = (Arc::clone(&deps.disk), config.data_dir.clone(), lock);
         let inner = Inner {
@@ -608,7 +612,7 @@ impl Node {
         let interval = Duration::from_millis(config.tick_ms) * config.heartbeat_ticks;
         // Tolerate a busy worker thread, but not one that stalls for half an election timeout.
         let stalled_pings_max = config.election_ticks / config.heartbeat_ticks / 2;
-        let (mut ticks, mut stalled_pings) = (self.engine().ticks(), 0);
+        let mut workers: Vec<_> = self.engine().ticks().into_iter().map(|it| (it, 0)).collect();
         let mut since_announcement = Duration::ZERO;
         loop {
             tokio::select! {
@@ -617,10 +621,11 @@ impl Node {
             }
             self.update_clock_quorum();
             // Report liveness only while the worker threads make progress.
-            let ticks_before = std::mem::replace(&mut ticks, self.engine().ticks());
-            let has_progressed = ticks.iter().zip(&ticks_before).all(|(now, before)| now != before);
-            stalled_pings = if has_progressed { 0 } else { stalled_pings + 1 };
-            let is_alive = stalled_pings <= stalled_pings_max;
+            for ((ticks, stalled_pings), now) in workers.iter_mut().zip(self.engine().ticks()) {
+                *stalled_pings = if *ticks == now { *stalled_pings + 1 } else { 0 };
+                *ticks = now;
+            }
+            let is_alive = workers.iter().all(|(_, stalled)| *stalled <= stalled_pings_max);
             let boots = self.inner.membership.identity().boot_counter;
             let beat = if is_alive { boots } else { 0 };
             self.broadcast(&PeerBatch { beat, ..PeerBatch::default() });
@@ -733,6 +738,8 @@ fn engine_config(
 ) -> EngineConfig {
     let leadership = Arc::clone(leadership);
     let fault = fault.clone();
+    // This honours CPU affinity and cgroup quotas. An embedded broker's runtime may be smaller.
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     EngineConfig {
         dir: config.data_dir.clone(),
         node,
@@ -744,8 +751,8 @@ fn engine_config(
         spare_bytes: config.spare_bytes,
         compaction_map_bytes: config.compaction_map_bytes,
         pulls,
-        workers: WORKERS,
-        may_wait: deps.tasks.threads() >= WORKERS + 2,
+        workers: workers_for(cores.min(deps.tasks.threads())),
+        may_wait: deps.tasks.threads() >= INLINE_SYNC_THREADS_MIN,
         seed: deps.seed,
         disk: Arc::clone(&deps.disk),
         reserve: Arc::clone(reserve),

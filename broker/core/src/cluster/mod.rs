@@ -30,6 +30,7 @@ pub mod topic_config;
 mod view;
 
 pub use crate::ids::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
+pub use crate::replica::engine::WORKERS_MAX;
 pub use membership::bootstrap::FEATURE_LEVEL;
 pub use membership::rollback_timer::FINALIZE_AFTER_MS;
 pub use metadata::{removed_message, was_removed};

@@ -75,6 +75,8 @@ pub struct NodeExtensions {
     pub finalize_after_ms: u64,
     /// The number of replicas that internal topics grow to.
     pub internal_replication_factor: u32,
+    /// The number of replica workers; `None` derives it from the available cores.
+    pub workers: Option<usize>,
     /// Replaces [`NodeDeps::clock`].
     pub cluster_clock: Arc<ClusterClock>,
 }

@@ -19,7 +19,7 @@ use super::{
     SchedulesSection, SchemasSection, StorageSection, TlsSection, TopicsSection, TracesSection,
     TransactionsSection, WebOptions, WebSection, schemas, traces, web,
 };
-use crate::cluster::{ConfirmationPolicy, FINALIZE_AFTER_MS};
+use crate::cluster::{ConfirmationPolicy, FINALIZE_AFTER_MS, WORKERS_MAX};
 use crate::metrics::SERIES_MAX;
 use crate::net::url::redacted;
 
@@ -175,6 +175,17 @@ pub(super) const KEYS: &[Key] = &[
             Ok(())
         },
         get: |config| config.node.seeds.join(","),
+    },
+    Key {
+        name: "node.workers",
+        values: "auto, or a number from 1 to 64",
+        set: |config, text| {
+            let parse = |text: String| parse_number("node.workers", &text, 1..=WORKERS_MAX as u64);
+            let workers = parse_auto(text).map(parse).transpose();
+            config.node_workers = workers.map_err(|why| format!("{why}, or auto"))?;
+            Ok(())
+        },
+        get: |config| show_auto(&config.node_workers.map(|workers| workers.to_string())),
     },
     number!("node.shutdown_ms_max", node.shutdown_ms_max, 0..=600_000),
     address!("listen.client", client),
@@ -541,6 +552,7 @@ pub(super) fn defaults() -> Config {
         metrics: MetricsSection { series_max: SERIES_MAX },
         traces: TracesSection::default(),
         log: LogSection { format: LogFormat::Auto, level: "info".to_owned() },
+        node_workers: None,
         cluster_finalize_after_ms: FINALIZE_AFTER_MS,
         auth_metadata_age_ms_max: ConfirmationPolicy::AGE_MS_MAX,
         traces_headers: http::HeaderMap::new(),

@@ -50,6 +50,9 @@ pub struct CommandLine {
     /// 127.0.0.1:8081]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub schema_listen: Option<String>,
+    /// Threads that drive partitions (node.workers) [default: one for every two cores]
+    #[arg(long, global = true, value_name = "COUNT")]
+    pub workers: Option<String>,
     /// With 'config check': also check that a node with this configuration and version could
     /// rejoin the running nodes
     #[arg(long, global = true, env = "HIGHWATER_CHECK_CLUSTER", display_order = 101)]
@@ -64,6 +67,7 @@ impl CommandLine {
     ) -> Result<Vec<Assignment>, ConfigError> {
         let mut all = collect(&self.invocation.flags, environment)?;
         all.extend(from_flag(("schemas.listen", "--schema-listen", &self.schema_listen)));
+        all.extend(from_flag(("node.workers", "--workers", &self.workers)));
         Ok(all)
     }
 }

@@ -531,3 +531,21 @@ fn url_is_not_a_path() {
     assert!(error_text(&["node.data_dir=s3://bucket"]).contains("not a URL"));
     load_set(&["node.data_dir=./s3://bucket"]).unwrap();
 }
+
+#[test]
+fn workers_are_automatic_or_within_their_limit() {
+    let load = |flag: &str| {
+        let command_line: CommandLine = clap::Parser::parse_from(["broker", flag]);
+        Config::from_command_line(&command_line, environment(&[("HIGHWATER__NODE__WORKERS", "3")]))
+    };
+    assert_eq!(Config::default().node_workers, None);
+    assert_eq!(load("--rack=a").unwrap().node_workers, Some(3));
+    assert_eq!(load("--workers=64").unwrap().node_workers, Some(64));
+    assert_eq!(load("--workers=auto").unwrap().node_workers, None);
+    for value in ["0", "65", "-1", "many"] {
+        let error = error_text(&[&format!("node.workers={value}")]);
+        assert!(error.contains("from 1 to 64, or auto"), "{error}");
+    }
+    let embedded = Config { node_workers: Some(0), ..Config::default() };
+    assert!(embedded.validate().unwrap_err().to_string().contains("node.workers"));
+}

@@ -1,5 +1,6 @@
-//! The guarantees of each acks level while nodes are down.
+//! The guarantees of each acks level while nodes are down, and across restarts.
 
+use highwater_broker::Broker;
 use highwater_proto::v1;
 use v1::Acks;
 
@@ -73,5 +74,37 @@ async fn quorum_acks_fail_with_two_nodes_down_and_acknowledged_events_survive() 
             times == 0 || !rejected.contains(&value),
             "{value} was rejected but is stored: {found:?}"
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_survive_restarts_with_other_numbers_of_workers() {
+    const PARTITIONS: u32 = 8;
+    let dir = tempfile::tempdir().unwrap();
+    let mut published = Vec::new();
+    for workers in [2, 8, 1] {
+        let mut config = quick_config(&dir);
+        config.node_workers = Some(workers);
+        let broker = Broker::start(config).await.unwrap();
+        soon("readiness", broker.wait_ready()).await;
+        let clients = Clients::connect(broker.client_addr());
+        if published.is_empty() {
+            clients.create_topic("orders", PARTITIONS).await;
+        }
+        let value = workers.to_string();
+        published.push(record(&value).value);
+        for partition in 0..PARTITIONS {
+            clients.publish("orders", partition, &[&value]).await;
+            let records = clients.fetch("orders", partition, start()).await.unwrap().records;
+            let values: Vec<_> = records.into_iter().map(|it| it.value).collect();
+            assert_eq!(values, published);
+        }
+        let (_, metrics) = http_get(broker.http_addr(), "/metrics").await;
+        assert!(metrics.contains(&format!("highwater_replica_workers {workers}\n")));
+        for stage in ["inbox", "append", "sync_wait", "sync", "respond"] {
+            let name = format!("highwater_write_stage_seconds_count{{stage=\"{stage}\"}} ");
+            assert_ne!(metrics.lines().find_map(|it| it.strip_prefix(&name)).unwrap(), "0");
+        }
+        soon("stopping", broker.stop()).await;
     }
 }

@@ -52,12 +52,13 @@ impl Drop for Nodes {
 }
 
 impl Nodes {
-    /// Configures three nodes without starting them.
+    /// Configures three nodes without starting them. Each has a different number of workers.
     pub(crate) fn prepare(change: impl Fn(&mut Config)) -> Self {
         let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
         let dirs: Vec<TempDir> = seeds.iter().map(|_| tempfile::tempdir().unwrap()).collect();
-        let config = |(dir, seed): (&TempDir, &String)| {
+        let config = |((dir, seed), workers): ((&TempDir, &String), usize)| {
             let mut config = quick_config(dir);
+            config.node_workers = Some(workers);
             config.raft.tick_ms = 30;
             config.cluster_finalize_after_ms = 0;
             config.node.seeds = seeds.clone();
@@ -66,7 +67,7 @@ impl Nodes {
             change(&mut config);
             config
         };
-        let configs = dirs.iter().zip(&seeds).map(config).collect();
+        let configs = dirs.iter().zip(&seeds).zip([2, 1, 3]).map(config).collect();
         let levels = vec![FEATURE_LEVEL; seeds.len()];
         let clocks = seeds.iter().map(|_| Arc::default()).collect();
         Self { brokers: seeds.iter().map(|_| None).collect(), levels, clocks, configs, dirs }

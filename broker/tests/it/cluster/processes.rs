@@ -69,6 +69,10 @@ impl Process {
         assert!(self.child.is_none(), "the node is already running");
         let log = File::options().create(true).append(true).open(&self.log).unwrap();
         let mut command = command(&self.binary);
+        // Released versions do not have this setting.
+        if self.binary == Path::new(BROKER) {
+            command.env("HIGHWATER__NODE__WORKERS", "2");
+        }
         command.envs(self.variables.iter().cloned());
         command.args(&self.flags).stdout(log.try_clone().unwrap()).stderr(log);
         self.child = Some(command.spawn().unwrap());

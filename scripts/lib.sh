@@ -10,6 +10,9 @@ client=(env)
 declare -A place=()
 # The seeds of nodes that join a running cluster.
 declare -A seeds_of=()
+# If set, each node cycles through 1, 2 and 8 workers as it restarts, beginning where this number selects.
+workers_seed=''
+declare -A start_count=()
 # More for `cargo build`.
 build_flags=()
 # Functions to call, with the exit status, before the work folder goes.
@@ -137,18 +140,23 @@ clean_up() {
 
 # Starts node $1 on its data in $work. The seed list is the same for all, which founds the cluster once.
 start_node() {
-    local port node=$1 address registry=()
+    local port node=$1 address help optional=() worker_counts=(1 2 8)
     rm -f "$work/node$node.pid"
     port=$(client_port "$node") address=$(host "$node")
-    # Some scripts compare this build with an older one, which has no schema registry.
-    if [[ $("$bin/broker" --help) == *--schema-listen* ]]; then registry=(--schema-listen "$address:$((port + 5))"); fi
+    # Some scripts run an older build, which lacks these flags.
+    help=$("$bin/broker" --help)
+    if [[ $help == *--schema-listen* ]]; then optional+=(--schema-listen "$address:$((port + 5))"); fi
+    if [[ -n $workers_seed && $help == *--workers* ]]; then
+        start_count[$node]=$((${start_count[$node]:-0} + 1))
+        optional+=(--workers "${worker_counts[(workers_seed + node + ${start_count[$node]}) % 3]}")
+    fi
     # A shell of its own waits for the broker, so that its end is noted in the log and not announced on the terminal.
     (
         # shellcheck disable=SC2086
         ${place[$node]:-} "$bin/broker" --node-id "$node" --data-dir "$work/node$node" \
             --listen "$address:$port" --internal-listen "$address:$((port + 1))" \
             --http-listen "$address:$((port + 2))" --kafka-listen "$address:$((port + 3))" \
-            --web-listen "$address:$((port + 4))" ${registry[@]+"${registry[@]}"} --seeds "${seeds_of[$node]:-$(addresses 1)}" &
+            --web-listen "$address:$((port + 4))" ${optional[@]+"${optional[@]}"} --seeds "${seeds_of[$node]:-$(addresses 1)}" &
         echo $! >"$work/node$node.pid"
         wait $!
     ) >>"$work/node$node.log" 2>&1 </dev/null &

@@ -690,6 +690,7 @@ pub(super) fn new_worker(
         pulls: config.pulls.clone(),
         tick: config.tick,
         retention_check: config.retention_check,
+        reserve_requests: 0,
         disk: disk_monitor(config),
         reserve: Arc::clone(&config.reserve),
         fatal: Arc::clone(&config.fatal),

@@ -70,6 +70,8 @@ pub struct Worker {
     pub tick: Duration,
     pub(crate) retention_check: Duration,
     pub reserve: Arc<DiskReserve>,
+    /// How often the reserve had been released at the last tick.
+    pub(crate) reserve_requests: u64,
     pub(crate) disk: DiskMonitor,
     pub(crate) fatal: Arc<dyn Fn(String) + Send + Sync>,
     pub(crate) leader_changed: Arc<dyn Fn(u64, u64, u64) + Send + Sync>,
@@ -477,7 +479,12 @@ impl Worker {
     }
 
     /// Refills the disk reserve once there is space, which lets publishing resume.
-    fn refill_reserve(&self) {
+    fn refill_reserve(&mut self) {
+        let requests = self.reserve.requests();
+        if std::mem::replace(&mut self.reserve_requests, requests) != requests {
+            // Another worker may be about to retry a write in the space that it just released.
+            return;
+        }
         let was_intact = self.reserve.is_intact();
         let needs_no_refill = was_intact && !self.reserve.polls_free_space();
         if needs_no_refill || !self.ticks.is_multiple_of(RESERVE_TICKS) {

@@ -20,9 +20,6 @@ pub(super) struct ActiveSegment {
     pub(super) position: u64,
     /// Frames before this position add no point to the sparse index.
     pub(super) next_point_at: u64,
-    /// The segment was reopened empty, so its header may never have been synced. A journaled sync
-    /// covers only what was written through this handle.
-    pub(super) must_rewrite_header: bool,
     /// The size at which the segment rolls.
     pub(super) bytes_max: u64,
     pub(super) since_ms: Option<i64>,
@@ -64,7 +61,6 @@ impl ActiveSegment {
             file,
             position: SEGMENT_HEADER_BYTES as u64,
             next_point_at: 0,
-            must_rewrite_header: false,
             bytes_max: options.segment_bytes,
             since_ms: None,
         }
@@ -72,15 +68,11 @@ impl ActiveSegment {
 
     /// Writes a frame at `position`, and leaves it to the caller to advance that.
     pub(super) fn write_frame(
-        &mut self,
+        &self,
         header: &FrameHeader,
         payload: &[&[u8]],
         may_buffer: bool,
     ) -> io::Result<()> {
-        if self.must_rewrite_header {
-            self.file.write_at(0, &[&self.segment.header.encode()])?;
-            self.must_rewrite_header = false;
-        }
         let head = header.encode();
         let parts = [&[&head[..]], payload, &[padding(header.payload_len as usize)]].concat();
         match may_buffer {

@@ -608,7 +608,6 @@ impl<'a> Recovery<'a> {
         Ok(ActiveSegment {
             segment: Arc::new(Segment::new(path, intact.header, opened)),
             next_point_at: 0,
-            must_rewrite_header: position == SEGMENT_HEADER_BYTES as u64,
             file,
             position,
             bytes_max: self.options.segment_bytes,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -122,6 +122,7 @@ pub(super) struct WorkerDeps {
     pub(super) file_tasks: FileTasks,
     /// A permit for each runtime thread that may wait for the disk.
     pub(super) inline_syncs: Arc<Semaphore>,
+    pub(super) queued_message_bytes: Arc<AtomicUsize>,
 }
 
 struct WorkerThread {
@@ -206,7 +207,14 @@ impl Engine {
         let file_threads = receivers.into_iter().map(start).collect::<Result<_, _>>()?;
         let inline_syncs = Arc::new(Semaphore::new(config.may_wait.into()));
         let heartbeats = Arc::default();
-        let deps = WorkerDeps { journal, heartbeats, cluster_clock, file_tasks, inline_syncs };
+        let deps = WorkerDeps {
+            queued_message_bytes: Arc::default(),
+            journal,
+            heartbeats,
+            cluster_clock,
+            file_tasks,
+            inline_syncs,
+        };
         let workers = (0..config.workers).map(|number| start_worker(&config, &deps, number));
         let workers = workers.collect::<Result<_, _>>()?;
         let WorkerDeps { journal, heartbeats, cluster_clock, file_tasks, .. } = deps;
@@ -725,7 +733,8 @@ fn start_worker(
     deps: &WorkerDeps,
     number: usize,
 ) -> Result<WorkerThread, StorageError> {
-    let inbox = Arc::new(Inbox::new(Arc::clone(&config.clock), config.workers));
+    let inbox =
+        Arc::new(Inbox::new(Arc::clone(&config.clock), Arc::clone(&deps.queued_message_bytes)));
     let worker = new_worker(config, deps, number, inbox.clone());
     let syncer = Arc::clone(&worker.syncer);
     let (ticks, quarantines) = (Arc::clone(&worker.shared_ticks), Arc::clone(&worker.quarantines));

@@ -42,6 +42,9 @@ struct State {
     /// A range that covers all writes since the last sync began.
     dirty: Range<u64>,
     syncs_in_progress: u32,
+    /// Whether every unsynced byte was written through this handle. A killed process may have left
+    /// others, such as a new segment's header, so an existing file's first sync is in place.
+    tracks_all_writes: bool,
     /// Whether `WriteBehind` lists this file. It does whenever the tail has unwritten bytes.
     is_buffering: bool,
 }
@@ -75,6 +78,7 @@ impl PendingSync<'_> {
     pub(super) fn finish(self, is_durable: bool) {
         let mut state = self.file.state.lock();
         state.syncs_in_progress -= 1;
+        state.tracks_all_writes |= is_durable;
         if !is_durable {
             state.dirty = state.dirty_with(self.range);
         } else if !state.is_buffering {
@@ -85,7 +89,13 @@ impl PendingSync<'_> {
 
 impl TrackedFile {
     pub(super) fn new(path: &OsStr, file: Arc<dyn DiskFile>, tail: Tail) -> Self {
-        let state = State { tail, dirty: 0..0, syncs_in_progress: 0, is_buffering: false };
+        let state = State {
+            tail,
+            dirty: 0..0,
+            syncs_in_progress: 0,
+            tracks_all_writes: file.is_empty(),
+            is_buffering: false,
+        };
         Self { path: path.into(), file, registered_in: AtomicU64::new(0), state: Mutex::new(state) }
     }
 
@@ -95,7 +105,7 @@ impl TrackedFile {
         state.syncs_in_progress += 1;
         let range = std::mem::take(&mut state.dirty);
         // Writes taken by a concurrent sync are not durable until that sync completes.
-        let bytes = match may_journal && state.syncs_in_progress == 1 {
+        let bytes = match may_journal && state.tracks_all_writes && state.syncs_in_progress == 1 {
             true if range.is_empty() => Some(Bytes::new()),
             true => state.tail.get(&range),
             false => None,

@@ -191,7 +191,7 @@ pub(super) fn read(file: &dyn DiskFile, path: &Path) -> Result<Contents, Storage
     } else {
         return Ok(Contents { generation: id.generation, bytes, records });
     };
-    let advice = "The logs may lack its latest events. In a cluster, treat it as a lost disk; a single node starts with what its logs hold once this file is moved away";
+    let advice = "Keep this file: it may hold the node's only copy of its latest events. Replace the node, or restore a backup";
     Err(StorageError::corrupt(path, sequence, format!("{detail}. {advice}")))
 }
 

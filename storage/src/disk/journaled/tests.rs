@@ -622,3 +622,17 @@ fn large_record_written_in_chunks_round_trips() {
         sim.remove_file(path).unwrap();
     }
 }
+
+#[test]
+fn first_sync_of_an_existing_file_covers_the_writes_of_a_killed_process() {
+    for seed in 0..20 {
+        let mut world = World::new(seed);
+        world.write(0, 50);
+        world.disk = open(&world.sim);
+        world.files[0].file = world.disk.open(&path(0), MAPPED_BYTES).unwrap();
+        world.disk.sync_many(&[Arc::clone(&world.files[0].file)], &[]).unwrap();
+        world.files[0].synced = 50;
+        world.sim.crash();
+        world.reopen();
+    }
+}

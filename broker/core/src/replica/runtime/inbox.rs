@@ -3,6 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use highwater_proto::batch::LARGE_BATCH_BYTES_MAX;
@@ -14,12 +15,10 @@ use super::worker::{IterationResult, Worker};
 use crate::env::Clock;
 use crate::locks::{Rank, RankedLock};
 
-/// Maximum payload bytes of a node's queued Raft messages, which its workers share equally. Further
+/// Maximum payload bytes of a node's queued Raft messages, which its workers share. Further
 /// messages are dropped, and raft resends them.
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
-/// A worker's smallest share of [`MESSAGE_BYTES_MAX`].
-const MESSAGE_SHARE_BYTES_MIN: usize = 32 << 20;
-const _: () = assert!(LARGE_BATCH_BYTES_MAX <= MESSAGE_SHARE_BYTES_MIN);
+const _: () = assert!(LARGE_BATCH_BYTES_MAX <= MESSAGE_BYTES_MAX);
 /// Maximum number of inputs that the submitting thread processes inline.
 const INLINE_INPUTS_MAX: usize = 64;
 
@@ -48,7 +47,8 @@ pub struct Inbox {
     queue: RankedLock<Mutex<QueueState>>,
     arrived: Condvar,
     clock: Arc<dyn Clock>,
-    message_bytes_max: usize,
+    /// Payload bytes of the peer messages in all of the node's inboxes.
+    node_message_bytes: Arc<AtomicUsize>,
     /// Locked by the thread that runs the worker. `None` before the start and after shutdown.
     worker: RankedLock<Mutex<Option<Worker>>>,
 }
@@ -60,13 +60,12 @@ impl std::fmt::Debug for Inbox {
 }
 
 impl Inbox {
-    /// Creates the queue for one of a node's `workers`.
-    pub(crate) fn new(clock: Arc<dyn Clock>, workers: usize) -> Self {
+    pub(crate) fn new(clock: Arc<dyn Clock>, node_message_bytes: Arc<AtomicUsize>) -> Self {
         Self {
             queue: RankedLock::new(Rank::Leaf, Mutex::default()),
             arrived: Condvar::new(),
             clock,
-            message_bytes_max: (MESSAGE_BYTES_MAX / workers).max(MESSAGE_SHARE_BYTES_MIN),
+            node_message_bytes,
             worker: RankedLock::new(Rank::Worker, Mutex::default()),
         }
     }
@@ -101,15 +100,20 @@ impl Inbox {
     pub(crate) fn submit_messages(self: &Arc<Self>, inputs: Vec<Input>) -> usize {
         let mut dropped = 0;
         let mut queue = self.queue.lock();
+        let room =
+            MESSAGE_BYTES_MAX.saturating_sub(self.node_message_bytes.load(Ordering::Relaxed));
+        let mut added = 0;
         for input in inputs {
-            if matches!(input, Input::Step { .. })
-                && queue.message_bytes + input.bytes() > self.message_bytes_max
-            {
+            let bytes = if matches!(input, Input::Step { .. }) { input.bytes() } else { 0 };
+            if added + bytes > room {
                 dropped += 1;
                 continue;
             }
+            added += bytes;
             queue.add(input, &*self.clock);
         }
+        queue.message_bytes += added;
+        self.node_message_bytes.fetch_add(added, Ordering::Relaxed);
         let is_small = queue.is_small();
         drop(queue);
         self.defer_or_process(is_small, MaySync::Yes);
@@ -220,6 +224,7 @@ impl Queue for Inbox {
 
     fn take(&self, into: &mut Vec<Input>) -> Arrivals {
         let mut queue = self.queue.lock();
+        self.node_message_bytes.fetch_sub(queue.message_bytes, Ordering::Relaxed);
         (queue.bytes, queue.message_bytes, queue.is_triggered) = (0, 0, false);
         std::mem::swap(&mut queue.inputs, into);
         std::mem::take(&mut queue.arrivals)
@@ -241,11 +246,7 @@ impl QueueState {
         if self.closed {
             return;
         }
-        let bytes = input.bytes();
-        self.bytes += bytes;
-        if matches!(input, Input::Step { .. }) {
-            self.message_bytes += bytes;
-        }
+        self.bytes += input.bytes();
         if input.sync_urgency().is_some() {
             self.arrivals.write.get_or_insert_with(|| clock.monotonic());
         } else if matches!(&input, Input::Synced(points) if !points.is_empty()) {

@@ -381,7 +381,7 @@ mod tests {
         let (end, exited) = mpsc::channel();
         let running = Arc::clone(&syncer);
         spawn_thread("sync", move || {
-            running.run(&Inbox::new(Arc::new(SystemClock::new()), 1));
+            running.run(&Inbox::new(Arc::new(SystemClock::new()), Arc::default()));
             let _ = end.send(());
         })
         .unwrap();

@@ -190,6 +190,7 @@ impl Process {
         let cluster_clock =
             ClusterClock::standalone(Arc::clone(&config.clock), Arc::clone(&METRICS));
         let deps = WorkerDeps {
+            queued_message_bytes: Arc::default(),
             journal: Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal))),
             heartbeats: Arc::default(),
             cluster_clock: Arc::new(cluster_clock),
@@ -197,7 +198,7 @@ impl Process {
             inline_syncs: Arc::new(Semaphore::new(1)),
         };
         let start_worker = |number| {
-            let inbox = Arc::new(Inbox::new(clock.clone(), worker_count));
+            let inbox = Arc::new(Inbox::new(clock.clone(), Arc::clone(&deps.queued_message_bytes)));
             let mut worker = new_worker(&config, &deps, number, inbox.clone());
             worker.next_tick = clock.monotonic()
                 + SLICE * u32::try_from(seed % SLICES_PER_TICK).expect("the value fits in u32");

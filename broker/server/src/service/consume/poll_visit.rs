@@ -153,6 +153,10 @@ impl ConsumeService {
         match reading.source {
             Source::Leader => {
                 handle.wait_until_established().await;
+                // Until its first commit, a leader cannot declare a position out of range.
+                if !handle.is_established_leader() && from > handle.log_end_offset() {
+                    return Err(BrokerError::NotLeader { leader: None });
+                }
                 handle.resolve(&position).await.map(drop)
             }
             Source::Replica if from > handle.log_end_offset() => {

@@ -198,7 +198,10 @@ impl JournaledDisk {
             && journal.commit(appends, &|files| self.checkpoint(files))?;
         let is_durable = is_journaled || bytes == 0;
         for it in pending.iter().filter(|it| !is_durable || it.bytes.is_none()) {
-            it.file.flush(failure)?;
+            if it.file.flush(failure)? {
+                // The disk writes this file while the next one is flushed.
+                it.file.file.start_sync(0, 0);
+            }
             in_place.push(Arc::clone(&it.file.file));
         }
         if !in_place.is_empty() || !dirs.is_empty() {
@@ -278,12 +281,17 @@ impl Disk for JournaledDisk {
     fn sync_many(&self, files: &[Arc<dyn DiskFile>], dirs: &[PathBuf]) -> io::Result<()> {
         let relative_dirs = dirs.iter().filter_map(|dir| dir.strip_prefix(&self.root).ok());
         let relative_dirs: Vec<_> = relative_dirs.collect();
+        // Other files are staged for a rename, and their directory is synced only afterwards.
+        let has_other_files = files.iter().any(|file| file.unsynced().is_none());
         let (mut pending, mut in_place) = (Vec::with_capacity(files.len()), Vec::new());
         for file in files {
             match file.unsynced() {
                 Some(Unsynced(file)) => {
                     let is_in = |dir| Path::new(&*file.path).starts_with(dir);
-                    pending.push(file.begin_sync(!relative_dirs.iter().any(is_in)));
+                    let may_be_new = has_other_files || relative_dirs.iter().any(is_in);
+                    pending.push(file.begin_sync(|bytes| {
+                        !may_be_new && self.shared.load.favours_journal(bytes)
+                    }));
                 }
                 None => in_place.push(Arc::clone(file)),
             }

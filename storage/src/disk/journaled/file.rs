@@ -81,9 +81,8 @@ impl PendingSync<'_> {
         state.tracks_all_writes |= is_durable;
         if !is_durable {
             state.dirty = state.dirty_with(self.range);
-        } else if !state.is_buffering {
-            state.trim();
         }
+        state.trim();
     }
 }
 
@@ -99,13 +98,18 @@ impl TrackedFile {
         Self { path: path.into(), file, registered_in: AtomicU64::new(0), state: Mutex::new(state) }
     }
 
-    /// Takes the unsynced writes for a sync, which the caller must finish.
-    pub(super) fn begin_sync(self: &Arc<Self>, may_journal: bool) -> PendingSync<'_> {
+    /// Takes the unsynced writes for a sync, which the caller must finish. `may_journal` is given
+    /// their size.
+    pub(super) fn begin_sync(
+        self: &Arc<Self>,
+        may_journal: impl Fn(u64) -> bool,
+    ) -> PendingSync<'_> {
         let mut state = self.state.lock();
         state.syncs_in_progress += 1;
         let range = std::mem::take(&mut state.dirty);
         // Writes taken by a concurrent sync are not durable until that sync completes.
-        let bytes = match may_journal && state.tracks_all_writes && state.syncs_in_progress == 1 {
+        let is_complete = state.tracks_all_writes && state.syncs_in_progress == 1;
+        let bytes = match is_complete && may_journal(range.end - range.start) {
             true if range.is_empty() => Some(Bytes::new()),
             true => state.tail.get(&range),
             false => None,
@@ -113,9 +117,12 @@ impl TrackedFile {
         PendingSync { file: self, range, bytes }
     }
 
-    /// Writes the buffered appends to the file.
-    pub(super) fn flush(&self, failure: &Failure) -> io::Result<()> {
-        self.write_out(&mut self.state.lock(), u64::MAX, failure)
+    /// Writes the buffered appends to the file, and returns whether there were any.
+    pub(super) fn flush(&self, failure: &Failure) -> io::Result<bool> {
+        let mut state = self.state.lock();
+        let has_unwritten = state.tail.has_unwritten();
+        self.write_out(&mut state, u64::MAX, failure)?;
+        Ok(has_unwritten)
     }
 
     /// Flushes the file, and frees its buffers.
@@ -150,9 +157,7 @@ impl TrackedFile {
             state.tail.restart(offset);
         }
         let dirty = state.dirty_with(offset..end);
-        let is_copied = dirty.end - dirty.start <= JOURNALED_BYTES_MAX
-            && shared.load.favours_journal(len)
-            && write_behind.may_copy();
+        let is_copied = dirty.end - dirty.start <= JOURNALED_BYTES_MAX && write_behind.may_copy();
         // Only a write to allocated space is certain to find room later.
         let may_buffer =
             may_buffer && is_copied && write_behind.may_buffer() && end <= self.file.len();
@@ -171,13 +176,14 @@ impl TrackedFile {
         }
         state.dirty = dirty;
         let full_blocks = offset - offset % BLOCK_BYTES..end - end % BLOCK_BYTES;
-        if is_copied && !full_blocks.is_empty() {
+        // Under a bulk load the next sync writes the file. A running `syncfs` would write these
+        // blocks too, and take longer.
+        if is_copied && !full_blocks.is_empty() && shared.load.favours_journal(len) {
             self.write_out(state, full_blocks.end, failure)?;
             if write_behind.queue_writeback(&self.file, full_blocks) {
                 shared.journal.wake_checkpointer();
             }
         }
-        state.trim();
         Ok(())
     }
 
@@ -240,7 +246,7 @@ impl DiskFile for JournaledFile {
     }
 
     fn flush_writes(&self) -> io::Result<()> {
-        self.unsynced.as_ref().map_or(Ok(()), |file| file.0.flush(&self.shared.failure))
+        self.unsynced.as_ref().map_or(Ok(()), |file| file.0.flush(&self.shared.failure).map(drop))
     }
 
     fn fill(&self, offset: u64, bytes: u64) {
@@ -272,7 +278,7 @@ impl DiskFile for JournaledFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let pending = self.unsynced.as_ref().map(|file| file.0.begin_sync(false));
+        let pending = self.unsynced.as_ref().map(|file| file.0.begin_sync(|_| false));
         let outcome =
             self.flush_writes().and_then(|()| self.shared.failure.record(self.inner.sync()));
         if let Some(pending) = pending {

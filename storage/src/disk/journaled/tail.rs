@@ -56,6 +56,10 @@ impl Tail {
         self.unwritten.end
     }
 
+    pub(super) fn has_unwritten(&self) -> bool {
+        !self.unwritten.is_empty()
+    }
+
     /// Returns where the part of `range` that the file already has ends.
     pub(super) fn written_end(&self, range: &Range<u64>) -> u64 {
         match self.unwritten.is_empty() || range.start >= self.end() {

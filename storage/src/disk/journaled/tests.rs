@@ -409,7 +409,7 @@ fn writes_in_a_concurrent_sync_are_not_assumed_durable() {
     world.write(0, 50);
     world.write(1, 50);
     let other = Arc::clone(&world.files[0].file.unsynced().unwrap().0);
-    let _unfinished = other.begin_sync(false);
+    let _unfinished = other.begin_sync(|_| false);
     world.write(0, 51);
     assert!(world.sync(&[0, 1]));
     assert_eq!([0, 1].map(|file| world.disk.is_path_journaled(&path(file))), [false, true]);
@@ -635,4 +635,17 @@ fn first_sync_of_an_existing_file_covers_the_writes_of_a_killed_process() {
         world.sim.crash();
         world.reopen();
     }
+}
+
+#[test]
+fn bulk_load_syncs_large_appends_in_place_and_small_ones_through_the_journal() {
+    let mut world = journaled(0);
+    world.disk.shared.load.observe(1 << 30, || ());
+    world.write(0, 5001);
+    world.write(1, 51);
+    assert_eq!(written_bytes(&world, 0), 0);
+    assert!(world.sync(&[0, 1]));
+    assert_eq!([0, 1].map(|file| world.disk.is_path_journaled(&path(file))), [false, true]);
+    world.sim.crash();
+    world.reopen();
 }

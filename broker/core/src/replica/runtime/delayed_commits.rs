@@ -13,13 +13,15 @@ use crate::replica::core::OutboundMessage;
 
 /// Maximum delay of a commit message.
 const DELAY_MAX: Duration = Duration::from_millis(10);
+/// Time for a group's next entries to make its commit message unnecessary.
+const DELAY_MIN: Duration = Duration::from_millis(4);
 
 /// The delayed commit messages of one worker.
 #[derive(Debug, Default)]
 pub(crate) struct DelayedCommits {
     /// The latest one by group and replica.
     messages: BTreeMap<(u64, u64), OutboundMessage>,
-    /// When the oldest message was queued, or `None` if there are none.
+    /// When the delay began: no later than the oldest message was queued.
     since: Option<Duration>,
 }
 
@@ -51,12 +53,19 @@ impl DelayedCommits {
         self.since.map(|since| since + DELAY_MAX)
     }
 
-    /// Takes all queued messages, with their groups, if they are due.
-    pub(crate) fn take_due(&mut self, now: Duration) -> Vec<(u64, OutboundMessage)> {
-        if self.due_at().is_none_or(|due_at| due_at > now) {
+    /// Takes all queued messages, with their groups, if they are due. If other groups' entries are
+    /// being sent, they are due early, which saves their own packets and wake-ups.
+    pub(crate) fn take_due(
+        &mut self,
+        now: Duration,
+        is_replicating: bool,
+    ) -> Vec<(u64, OutboundMessage)> {
+        let delay = if is_replicating { DELAY_MIN } else { DELAY_MAX };
+        if self.since.is_none_or(|since| since + delay > now) {
             return Vec::new();
         }
-        self.since = None;
+        // Those entries will commit soon, and restarting the timer would wake the worker's thread.
+        self.since = is_replicating.then_some(now);
         let due = std::mem::take(&mut self.messages);
         due.into_iter().map(|((group, _), outbound)| (group, outbound)).collect()
     }
@@ -95,12 +104,22 @@ mod tests {
             "entries are sent immediately"
         );
         assert!(delayed.delay_if_commit_only(1, append(3, 6, 0), DELAY_MAX / 2).is_none());
-        assert!(delayed.take_due(DELAY_MAX / 2).is_empty());
+        assert!(delayed.take_due(DELAY_MAX / 2, false).is_empty());
         assert_eq!(
-            commits(delayed.take_due(DELAY_MAX)),
+            commits(delayed.take_due(DELAY_MAX, false)),
             [(1, 3, 6), (9, 2, 70)],
             "the latest of each"
         );
+        assert_eq!(delayed.due_at(), None);
+    }
+
+    #[test]
+    fn commit_joins_the_entries_of_other_groups() {
+        let mut delayed = DelayedCommits::default();
+        assert!(delayed.delay_if_commit_only(1, append(2, 5, 0), Duration::ZERO).is_none());
+        assert!(delayed.take_due(DELAY_MIN / 2, true).is_empty());
+        assert_eq!(commits(delayed.take_due(DELAY_MIN, true)), [(1, 2, 5)]);
+        assert!(delayed.take_due(DELAY_MIN + DELAY_MAX, false).is_empty());
         assert_eq!(delayed.due_at(), None);
     }
 
@@ -113,6 +132,6 @@ mod tests {
         assert!(delayed.delay_if_commit_only(1, heartbeat, Duration::ZERO).is_some());
         let wanted = OutboundMessage { wants_appended: true, ..append(2, 5, 0) };
         assert!(delayed.delay_if_commit_only(1, wanted, Duration::ZERO).is_some());
-        assert!(delayed.take_due(DELAY_MAX).is_empty());
+        assert!(delayed.take_due(DELAY_MAX, false).is_empty());
     }
 }

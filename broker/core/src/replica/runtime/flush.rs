@@ -41,15 +41,16 @@ impl Worker {
     /// responses are sent.
     pub(super) fn flush(&mut self, may_sync: MaySync, urgency: SyncUrgency) -> IterationResult {
         let (mut output, mut dirty) = (take(&mut self.output), take(&mut self.dirty));
-        for (group, outbound) in self.delayed_commits.take_due(self.now) {
-            let node =
-                self.replicas.get(&group).and_then(|it| it.core.node_of(outbound.message.to));
-            output.messages.extend(node.map(|node| (node, group, outbound)));
-        }
         // A reader of many partitions wakes once, after all of them are published.
         let mut readers = Wakeups::default();
         for group in dirty.drain(..) {
             self.collect(group, &mut output, &mut readers);
+        }
+        let is_replicating = output.messages.iter().any(|it| !it.2.message.entries.is_empty());
+        for (group, outbound) in self.delayed_commits.take_due(self.now, is_replicating) {
+            let node =
+                self.replicas.get(&group).and_then(|it| it.core.node_of(outbound.message.to));
+            output.messages.extend(node.map(|node| (node, group, outbound)));
         }
         self.batch_messages(&mut output, urgency);
         let now = self.clock.monotonic();
@@ -72,8 +73,8 @@ impl Worker {
                 self.send(node, batch, bytes);
             }
         }
-        drop(readers);
         self.pending.respond(output.responses.drain(..), now, &self.metrics);
+        drop(readers);
         (self.output, self.dirty) = (output, dirty);
         result
     }

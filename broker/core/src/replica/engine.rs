@@ -32,7 +32,6 @@ use super::handle::PartitionHandle;
 use super::runtime::background::BackgroundThread;
 use super::runtime::delayed_commits::DelayedCommits;
 use super::runtime::file_tasks::{self, FileTasks, SharedJournal};
-use super::runtime::flush::Output;
 use super::runtime::id_map::IdMap;
 use super::runtime::inbox::Inbox;
 use super::runtime::input::{Input, Queue};
@@ -41,7 +40,7 @@ use super::runtime::pending_requests::PendingRequests;
 use super::runtime::sharded_map::ShardedMap;
 use super::runtime::sync_pacer::SyncUrgency;
 use super::runtime::syncer::Syncer;
-use super::runtime::worker::Worker;
+use super::runtime::worker::{Output, Worker};
 use super::runtime::worker_replica::Replica;
 use crate::budget::Decompressor;
 use crate::env::{self, Clock};
@@ -677,7 +676,7 @@ pub(super) fn new_worker(
     number: usize,
     inbox: Arc<dyn Queue>,
 ) -> Worker {
-    let WorkerDeps { journal, heartbeats, cluster_clock, file_tasks, inline_syncs } = deps;
+    let WorkerDeps { journal, heartbeats, cluster_clock, file_tasks, inline_syncs, .. } = deps;
     let now = config.clock.monotonic();
     Worker {
         inbox,

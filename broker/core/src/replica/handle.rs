@@ -27,6 +27,7 @@ use super::runtime::inbox::Inbox;
 use super::runtime::input::{Input, MaySync, Queue};
 use super::runtime::published::SharedState;
 use super::state::visibility::{Visibility, Visible};
+use super::watch::{ReadySet, Watch};
 use crate::budget::Decompressor;
 use crate::error::BrokerError;
 use crate::metrics::TopicTraffic;
@@ -364,6 +365,13 @@ impl PartitionHandle {
     /// with it all earlier entries.
     pub fn is_established_leader(&self) -> bool {
         self.shared.view.borrow().is_established_leader
+    }
+
+    /// Adds `key` to `ready` at the replica's next change. Call it before reading the replica, and
+    /// always with the same `ready` and `key`. It allocates only when the replica is another one.
+    #[doc(hidden)]
+    pub fn arm_watch(&self, watch: &mut Watch, ready: &Arc<ReadySet>, key: usize) {
+        watch.arm(&self.shared.watchers, ready, key);
     }
 
     /// The former name of [`Self::is_established_leader`].

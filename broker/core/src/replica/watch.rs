@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::core::ReplicaView;
-use super::handle::PartitionHandle;
 
 /// The keys of one reader's watches that have fired.
 #[derive(Debug, Default)]
@@ -51,13 +50,7 @@ struct Watcher {
 type WatcherList = Mutex<Vec<Weak<Watcher>>>;
 
 impl Watch {
-    /// Adds `key` to `ready` at the replica's next change. Call it before reading the replica, and
-    /// always with the same `ready` and `key`. It allocates only when the replica is another one.
-    pub fn arm(&mut self, replica: &PartitionHandle, ready: &Arc<ReadySet>, key: usize) {
-        self.arm_on(&replica.shared.watchers, ready, key);
-    }
-
-    fn arm_on(&mut self, Watchers(list): &Watchers, ready: &Arc<ReadySet>, key: usize) {
+    pub(super) fn arm(&mut self, Watchers(list): &Watchers, ready: &Arc<ReadySet>, key: usize) {
         self.0.take_if(|watcher| !Arc::ptr_eq(&watcher.list, list));
         let watcher = self.0.get_or_insert_with(|| {
             let (ready, list) = (Arc::clone(ready), Arc::clone(list));
@@ -131,8 +124,8 @@ mod tests {
         let ready = Arc::new(ReadySet::default());
         let mut replicas: [(Watchers, Watch); 3] = Default::default();
         for (key, (watchers, watch)) in replicas.iter_mut().enumerate() {
-            watch.arm_on(watchers, &ready, key);
-            watch.arm_on(watchers, &ready, key);
+            watch.arm(watchers, &ready, key);
+            watch.arm(watchers, &ready, key);
         }
         let mut wait = pin!(ready.wait());
         assert!(wait.as_mut().now_or_never().is_none());
@@ -158,7 +151,7 @@ mod tests {
             (ReplicaView { is_leader: true, ..old }, 1),
             (ReplicaView { term: 1, ..old }, 1),
         ] {
-            watch.arm_on(&watchers, &ready, 0);
+            watch.arm(&watchers, &ready, 0);
             watchers.view_changed(&old, &new, &mut Wakeups::default());
             assert_eq!(ready.take().len(), fired, "{new:?}");
         }
@@ -169,8 +162,8 @@ mod tests {
         let (ready, mut watch) = (Arc::default(), Watch::default());
         let (old, new) = (Watchers::default(), Watchers::default());
         for _ in 0..100 {
-            watch.arm_on(&old, &ready, 7);
-            watch.arm_on(&new, &ready, 7);
+            watch.arm(&old, &ready, 7);
+            watch.arm(&new, &ready, 7);
         }
         assert!(old.0.lock().len() < 10);
         old.fire(&mut Wakeups::default());

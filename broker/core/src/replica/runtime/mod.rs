@@ -5,7 +5,6 @@ pub(super) mod background;
 pub(super) mod deferral;
 pub(super) mod delayed_commits;
 pub(super) mod file_tasks;
-pub(super) mod flush;
 pub(super) mod id_map;
 pub(super) mod inbox;
 pub(super) mod input;

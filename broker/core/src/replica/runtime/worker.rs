@@ -4,6 +4,8 @@
 //! sends one request to the syncer, one batch to each peer node, and the responses to clients. It
 //! never waits for an fsync or a socket.
 
+mod flush;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,9 +16,9 @@ use highwater_storage::DiskReserve;
 use raft::eraftpb::Message;
 use tokio::sync::mpsc;
 
+pub(crate) use self::flush::Output;
 use super::delayed_commits::DelayedCommits;
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
-use super::flush::Output;
 use super::id_map::IdMap;
 use super::input::{GroupSyncPoint, Input, MaySync, Queue};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};

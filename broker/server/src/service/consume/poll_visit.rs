@@ -52,7 +52,7 @@ impl ConsumeService {
             let topic = topic.or_insert_with_key(|topic| self.look_up_topic(principal, topic));
             let opened = self.authorize_topic(principal, topic).and_then(|(name, id)| {
                 let (topic, handle) = self.node.route_to_replica(name, id, target.partition)?;
-                slot.watch.arm(&handle, &ready, key);
+                handle.arm_watch(&mut slot.watch, &ready, key);
                 let (source, next_offset) = check_target(&handle, &target, rack)?;
                 let mut polled = PolledPartition::default();
                 if source == Source::Leader && matches!(rack, ClientRack::Other { .. }) {

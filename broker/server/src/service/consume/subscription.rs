@@ -396,7 +396,7 @@ impl Subscription {
         let Some(cursor) = self.cursors.get_mut(&cursor_id) else { return };
         let (offset, source, visibility) = (cursor.next_offset, cursor.source, self.visibility);
         if offset <= cursor.handle.high_watermark() {
-            cursor.watch.arm(&cursor.handle, &self.changed, cursor_id);
+            cursor.handle.arm_watch(&mut cursor.watch, &self.changed, cursor_id);
             let outcome = cursor.handle.wait_visible(offset, source, visibility).now_or_never();
             match outcome {
                 Some(outcome) => self.on_wait_finished(cursor_id, Ok(outcome)),

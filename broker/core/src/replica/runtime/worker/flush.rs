@@ -9,16 +9,16 @@ use highwater_proto::internal::{GroupMessage, PeerBatch};
 use highwater_storage::HardState;
 use litemap::LiteMap;
 
-use super::file_tasks::FileTask;
-use super::input::{GroupSyncPoint, Input, MaySync};
-use super::pending_requests::TokenResponse;
-use super::sync_pacer::SyncUrgency;
-use super::syncer::SyncRequest;
-use super::worker::{IterationResult, Worker};
-use super::worker_replica::Replica;
+use super::{IterationResult, Worker};
 use crate::metrics::{Metrics, WriteStage};
 use crate::replica::convert;
 use crate::replica::core::OutboundMessage;
+use crate::replica::runtime::file_tasks::FileTask;
+use crate::replica::runtime::input::{GroupSyncPoint, Input, MaySync};
+use crate::replica::runtime::pending_requests::TokenResponse;
+use crate::replica::runtime::sync_pacer::SyncUrgency;
+use crate::replica::runtime::syncer::SyncRequest;
+use crate::replica::runtime::worker_replica::Replica;
 use crate::replica::watch::Wakeups;
 
 /// Payload bytes at which a peer batch is sent and a new one started.

@@ -83,6 +83,8 @@ pub struct Retries<'a> {
     mode: RetryMode,
     deadline: Deadline,
     backoff: Duration,
+    /// When the latest retry started.
+    retried_at: Option<Duration>,
     may_have_written: bool,
 }
 
@@ -138,7 +140,7 @@ impl Retries<'_> {
         };
         tracing::debug!(%error, "cannot reach {recipient}");
         self.may_have_written |= is_lost && matches!(self.mode, RetryMode::IdempotentWrite(_));
-        let is_late = self.deadline.remaining(self.clock) <= self.reserve() + self.backoff;
+        let is_late = self.deadline.remaining(self.clock) <= self.reserve(is_lost) + self.backoff;
         if is_late || self.stopped.is_cancelled() {
             return Err(if self.may_have_written {
                 response_lost().into()
@@ -151,18 +153,22 @@ impl Retries<'_> {
         let mut views = self.views.subscribe();
         _ = tokio::time::timeout(self.backoff, views.changed()).await;
         self.backoff = BACKOFF_MAX.min(self.backoff * 2);
+        self.retried_at = Some(self.clock.monotonic());
         Ok(())
     }
 
     /// Returns how long before the deadline the retries end.
-    fn reserve(&self) -> Duration {
+    fn reserve(&self, is_lost: bool) -> Duration {
         if self.may_have_written {
             Duration::ZERO
         } else if self.deadline.has_caller_timeout || matches!(self.mode, RetryMode::AtMostOnce) {
             // This node may be cut off, so leave the client time to try another.
             self.deadline.limit / 2
         } else {
-            LAST_ATTEMPT_MIN
+            // The next rejection may be as slow. Cutting it short would hide its reason.
+            let retried_at = self.retried_at.filter(|_| !is_lost);
+            let took = retried_at.map(|at| self.clock.monotonic().saturating_sub(at));
+            LAST_ATTEMPT_MIN + took.unwrap_or_default()
         }
     }
 }
@@ -207,6 +213,7 @@ impl Node {
             mode,
             deadline: deadline.unwrap_or_else(|| self.deadline(None)),
             backoff: BACKOFF_MIN,
+            retried_at: None,
             may_have_written: false,
         }
     }
@@ -272,6 +279,7 @@ mod tests {
     #[derive(Clone, Copy, Debug, PartialEq)]
     enum Step {
         NoLeader,
+        SlowRejection,
         Loading,
         FullDisk,
         // The leader applies the request in all of the following.
@@ -302,11 +310,15 @@ mod tests {
         }
 
         async fn attempt(&self, step: Step) -> Result<(), BrokerError> {
-            let is_applied = !matches!(step, NoLeader | Loading | FullDisk);
+            let is_applied = !matches!(step, NoLeader | SlowRejection | Loading | FullDisk);
             self.applied.set(self.applied.get() + u32::from(is_applied));
             match step {
                 NoLeader => Err(BrokerError::NotLeader { leader: None }),
                 Loading => Err(BrokerError::NotReady { why: "loading".to_owned() }),
+                SlowRejection => {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    Err(BrokerError::NotLeader { leader: None })
+                }
                 FullDisk => Err(BrokerError::DiskFull),
                 ConnectionBreaks => Err(response_lost()),
                 CoordinatorStops => Err(BrokerError::NotCoordinator { leader: None }),
@@ -324,6 +336,7 @@ mod tests {
                 mode,
                 deadline: Deadline::new(&self.clock, self.caller_timeout),
                 backoff: BACKOFF_MIN,
+                retried_at: None,
                 may_have_written: false,
             };
             let next = Cell::new(0_usize);
@@ -337,6 +350,13 @@ mod tests {
         const ALL: [Step; 7] =
             [NoLeader, Loading, FullDisk, ConnectionBreaks, CoordinatorStops, Stalls, Responds];
         ALL.into_iter().flat_map(|a| ALL.into_iter().flat_map(move |b| ALL.map(|c| [a, b, c])))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_rejections_end_with_their_own_reason() {
+        for mode in [READ, WRITE] {
+            assert_eq!(Fixture::new().run(mode, &[SlowRejection]).await, "NOT_LEADER");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -206,11 +206,15 @@ async fn truncated_and_lagging_replicas_wait_for_the_complete_one() {
     // per event.
     until("the durable index being recorded", || async {
         durable_index(&cluster.nodes[0].data_dir, group) >= 5 + 1 + 100
+            && short < used_bytes(&segment)
     })
     .await;
     cluster.nodes[0].kill();
     cluster.nodes[2].kill();
-    assert!(short < used_bytes(&segment));
+    // The journal would restore the entries.
+    for name in ["appends-a.journal", "appends-b.journal"] {
+        std::fs::remove_file(cluster.nodes[0].data_dir.join(name)).unwrap();
+    }
     File::options().write(true).open(&segment).unwrap().set_len(short).unwrap();
     // These two form a majority, but both have only a prefix of the log.
     cluster.nodes[0].run();

@@ -379,7 +379,7 @@ impl Worker {
     }
 
     /// Calls a core and marks it for this iteration's flush.
-    fn with_core(&mut self, group: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
+    pub(crate) fn with_core(&mut self, group: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             call(&mut replica.core, &mut replica.effects);
             mark_dirty(&mut self.dirty, replica);

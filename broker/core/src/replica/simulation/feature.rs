@@ -147,9 +147,14 @@ impl Cluster<'_> {
         }
     }
 
-    /// Returns the core of a running node's replica, to inject a bug into it.
-    pub fn core_mut(&mut self, node: u64, group: u64) -> &mut Core {
+    /// Returns the core of a running node's replica.
+    pub fn core(&mut self, node: u64, group: u64) -> &Core {
         self.running(node).core_mut(group)
+    }
+
+    /// Injects a bug into that core. The worker's next iteration publishes the change.
+    pub fn edit_core(&mut self, node: u64, group: u64, edit: impl FnOnce(&mut Core)) {
+        self.running(node).worker_mut(group).with_core(group, |core, _| edit(core));
     }
 
     fn running(&mut self, node: u64) -> &mut Process {

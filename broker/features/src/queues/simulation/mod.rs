@@ -371,7 +371,7 @@ impl Feature for Simulation {
         oracle.check_dead_letters();
         for node in cluster.nodes() {
             if cluster.is_running(node) {
-                oracle.check_replica(node, cluster.core_mut(node, *source).queue_states());
+                oracle.check_replica(node, cluster.core(node, *source).queue_states());
             }
         }
     }

@@ -326,7 +326,7 @@ impl Feature for Simulation {
         for group in self.context.topology.participants() {
             let is_restarted = !state.readers.contains_key(&group);
             if let Some(edit) = self.context.bug.and_then(|bug| bug.in_partition(is_restarted)) {
-                cluster.core_mut(node, group).edit_transactions(edit);
+                cluster.edit_core(node, group, |core| core.edit_transactions(edit));
             }
             let partition = cluster.partition(node, group).expect("the node is running");
             let reader = state.readers.entry(group).or_default();

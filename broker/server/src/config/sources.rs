@@ -51,7 +51,7 @@ pub struct CommandLine {
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub schema_listen: Option<String>,
     /// Threads that drive partitions (node.workers) [default: one for every two cores]
-    #[arg(long, global = true, value_name = "COUNT")]
+    #[arg(long, global = true, value_name = "COUNT", allow_negative_numbers = true)]
     pub workers: Option<String>,
     /// With 'config check': also check that a node with this configuration and version could
     /// rejoin the running nodes

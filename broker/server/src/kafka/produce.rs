@@ -224,7 +224,8 @@ impl Produce {
         let (Kafka { service, caller, .. }, partition) = (&*self.kafka, partition_number(index));
         let reject = |error| {
             let rejection = self.kafka.rejection(&error, self.version);
-            Rejection { code: topic.code(rejection.code), ..rejection }
+            let (code, message) = (topic.code(rejection.code), topic.message(rejection.message));
+            Rejection { code, message, ..rejection }
         };
         if self.version < FIRST_BATCH_VERSION && MessageFormat::of(&batch).is_some() {
             // The conversion may wait.

@@ -42,6 +42,17 @@ impl TopicKey {
     pub(super) fn code(&self, code: i16) -> i16 {
         self.unresolved.map_or(code, code_of)
     }
+
+    /// The error message for this topic: `message`, unless its ID was not resolved.
+    pub(super) fn message(&self, message: String) -> String {
+        match self.id.zip(self.unresolved) {
+            Some((id, TopicIdError::Unknown)) => {
+                format!("no topic has the ID {id}; it may have been deleted or recreated")
+            }
+            Some((id, TopicIdError::Hidden)) => format!("permission denied for topic ID {id}"),
+            None => message,
+        }
+    }
 }
 
 pub(super) fn code_of(error: TopicIdError) -> i16 {
@@ -86,5 +97,20 @@ impl Kafka {
     pub(super) fn topic_key(&self, by_id: bool, name: String) -> TopicKey {
         let id = by_id.then(|| self.topic_id(&name).unwrap_or_default());
         TopicKey { name, id, unresolved: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_names_the_id_of_a_topic_whose_name_is_unknown() {
+        let id = Uuid::from_u128(7);
+        let key = |unresolved| TopicKey { name: String::new(), id: Some(id), unresolved };
+        assert_eq!(key(None).message("too large".into()), "too large");
+        for error in [TopicIdError::Unknown, TopicIdError::Hidden] {
+            assert!(key(Some(error)).message("topic ''".into()).contains(&id.to_string()));
+        }
     }
 }

@@ -13,14 +13,12 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::ConsumeService;
 use super::poll_response::{PartitionRead, PollEntry, PolledPartition, ResponseBuilder};
-use super::poll_set::{FetchTarget, PollSet, TopicRef};
+use super::poll_set::{FetchTarget, PollMode, PollSet, TopicRef};
 use super::poll_visit::PolledTopic;
 use super::sessions::{FetchSessionError, FetchSessionRequest};
 use crate::access::{Principal, Resource, Right};
 use crate::env::random_seed;
 use crate::error::BrokerError;
-use crate::replica::Visibility;
-use crate::service::isolation::{self, Isolation};
 use crate::service::quotas::buckets::Limit;
 use crate::service::{NodeId, QueuePosition, Throttle, run_blocking};
 
@@ -48,24 +46,6 @@ pub(crate) struct PollBounds<'a> {
     /// The client's rack, or empty. It reads from a replica there if one is in sync.
     pub(crate) rack: &'a str,
     pub(crate) mode: PollMode,
-}
-
-/// What a client can do with transactions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PollMode {
-    /// It receives every batch, and drops markers and aborted records itself.
-    Batches(Isolation),
-    /// It predates transactions. As in Kafka, it reads uncommitted records, but no markers.
-    MessageSets,
-}
-
-impl PollMode {
-    pub(super) fn visibility(self) -> Visibility {
-        match self {
-            Self::Batches(isolation) => isolation::unfiltered(isolation),
-            Self::MessageSets => Visibility::Uncommitted,
-        }
-    }
 }
 
 /// The partitions of a connection's last poll without a session, and the cache slots that they use.

@@ -8,12 +8,30 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::poll::PollMode;
 use super::poll_response::{PartitionOffsets, PolledPartition};
-use crate::replica::{PartitionHandle, ReadySet, Watch};
+use crate::replica::{PartitionHandle, ReadySet, Visibility, Watch};
+use crate::service::isolation::{self, Isolation};
 
 /// The cache slots that a topic's name and index count for. A partition counts for one.
 const TOPIC_SLOTS: usize = 3;
+
+/// What a client can do with transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PollMode {
+    /// It receives every batch, and drops markers and aborted records itself.
+    Batches(Isolation),
+    /// It predates transactions. As in Kafka, it reads uncommitted records, but no markers.
+    MessageSets,
+}
+
+impl PollMode {
+    pub(super) fn visibility(self) -> Visibility {
+        match self {
+            Self::Batches(isolation) => isolation::unfiltered(isolation),
+            Self::MessageSets => Visibility::Uncommitted,
+        }
+    }
+}
 
 /// A topic, as the client identifies it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -105,7 +105,8 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     let dir = nodes.group_dir(victim, group);
     let files = segments(&dir);
     let corrupted = &files[files.len() - 2];
-    corrupt(corrupted, 128 + 200_000);
+    // Startup does not verify committed payloads, so corrupt a frame's header.
+    corrupt(corrupted, 128 + 16);
     std::fs::remove_file(corrupted.with_extension("index")).unwrap();
     // On a busy machine, the summary file `sealed` may already cover the segment. The log would
     // then open without scanning the segment, and only the scrubber would find the corruption.

@@ -286,8 +286,7 @@ set_clock() {
     mv "$work/clock.new" "$work/clock$1"
 }
 
-# Restarts a node with its clock off by $1, changes that to $2, and later corrects it. Until then the
-# store rejects the node's signatures, so readers of its remote events wait, as in an outage.
+# Restarts a node with its clock off by $1, changes that to $2, and later corrects it.
 wrong_clock() {
     local node usual ends_at
     pick node
@@ -298,14 +297,14 @@ wrong_clock() {
     place[$node]+=" FAKETIME_CACHE_DURATION=1 FAKETIME_DONT_FAKE_MONOTONIC=1"
     restart_node "$node"
     place[$node]=$usual
-    workload expect_publishing
+    workload expect_progress
     workload operate open_long_transaction
     set_clock "$node" "$2"
     lead_on "$node" clicks __scheduled __transactions orders
     # Longer than the retention of `clicks`.
     ends_at=$((SECONDS + 17))
     workload expect_problem "$node" clock HighwaterClockWrong
-    workload expect_publishing
+    workload expect_progress
     while [ "$SECONDS" -lt "$ends_at" ]; do sleep 0.5; done
     set_clock "$node" +0
     workload expect_progress

@@ -1,6 +1,7 @@
 //! [`Store`] for Amazon S3 and compatible servers, on the `object_store` crate.
 
 mod builder;
+mod clock_skew;
 mod errors;
 #[cfg(test)]
 mod tests;

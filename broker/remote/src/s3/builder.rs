@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
@@ -13,6 +14,7 @@ use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
+use super::clock_skew::ClockSkew;
 use super::transport::Connector;
 use crate::config::is_name;
 use crate::{Credentials, ErrorKind, StoreConfig, StoreError};
@@ -57,6 +59,7 @@ pub(super) fn client(config: &StoreConfig, bucket: &str) -> Result<AmazonS3, Sto
             "this machine has no system CA certificates; install ca-certificates or set a CA file",
         ));
     }
+    let skew = Arc::new(ClockSkew::new(&config.region));
     let builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
         .with_region(&config.region)
@@ -66,9 +69,11 @@ pub(super) fn client(config: &StoreConfig, bucket: &str) -> Result<AmazonS3, Sto
         .with_allow_http(!is_https)
         .with_disable_bulk_delete(true)
         .with_retry(RETRY)
-        .with_http_connector(Connector::new(roots)?);
+        .with_http_connector(Connector::new(roots, Arc::clone(&skew))?);
     let builder = with_credentials(builder, &config.credentials)?;
-    builder.build().map_err(|error| StoreError::config(error.to_string()))
+    let client = builder.build().map_err(|error| StoreError::config(error.to_string()))?;
+    skew.set_credentials(client.credentials());
+    Ok(client)
 }
 
 /// Sets the credentials. A builder without keys would query the instance metadata service, so only

@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::RootCertStore;
 
+use super::clock_skew::ClockSkew;
 use super::errors::printable;
 use crate::{ErrorKind, StoreError};
 
@@ -38,12 +39,16 @@ const RESPONSE_BYTES_MAX: usize = 1 << 30;
 const AGENT: &str = concat!("highwater/", env!("CARGO_PKG_VERSION"));
 
 /// Creates a [`Pool`] for the store, and another for the source of machine credentials.
-pub(super) struct Connector(TlsConnector);
+pub(super) struct Connector {
+    tls: TlsConnector,
+    skew: Arc<ClockSkew>,
+}
 
 impl Connector {
-    pub(super) fn new(roots: RootCertStore) -> Result<Self, StoreError> {
-        let tls = http1::tls_connector(Arc::new(roots));
-        tls.map(Self).map_err(|error| StoreError::config(format!("cannot set up TLS: {error}")))
+    pub(super) fn new(roots: RootCertStore, skew: Arc<ClockSkew>) -> Result<Self, StoreError> {
+        let tls = http1::tls_connector(Arc::new(roots))
+            .map_err(|error| StoreError::config(format!("cannot set up TLS: {error}")))?;
+        Ok(Self { tls, skew })
     }
 }
 
@@ -57,13 +62,15 @@ impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let allows_http =
             options.get_config_value(&ClientConfigKey::AllowHttp).as_deref() == Some("true");
-        Ok(HttpClient::new(Pool { tls: self.0.clone(), allows_http, idle: Mutex::default() }))
+        let (tls, skew) = (self.tls.clone(), Arc::clone(&self.skew));
+        Ok(HttpClient::new(Pool { tls, skew, allows_http, idle: Mutex::default() }))
     }
 }
 
 /// The connections to one server.
 struct Pool {
     tls: TlsConnector,
+    skew: Arc<ClockSkew>,
     allows_http: bool,
     /// Each with the time of its last use.
     idle: Mutex<Vec<(WatchedConnection, Instant)>>,
@@ -106,7 +113,8 @@ impl HttpService for Pool {
         head.headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
         // The payload is a single buffer, so collecting it copies nothing.
         let request = Request::from_parts(head, HttpResponseBody::new(body).bytes().await?);
-        let response = self.send(&url, request).await.map_err(|failure| match failure {
+        let response = self.skew.send(request, |request| self.send(&url, request)).await;
+        let response = response.map_err(|failure| match failure {
             Failure::Http(http1::Error::Tls(_)) => {
                 misconfigured(format!("{server}: {failure}; check the endpoint and the CA file"))
             }

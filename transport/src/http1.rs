@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Fuse, FutureExt};
 use http::{Request, Response};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
-use hyper::body::Incoming;
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -101,12 +101,21 @@ impl Connection {
     }
 
     /// Reads the body of the last response.
-    pub async fn read(&mut self, body: Incoming, bytes_max: usize) -> Result<Bytes, Error> {
-        match drive(&mut self.driver, Limited::new(body, bytes_max).collect()).await {
-            Ok(body) => Ok(body.to_bytes()),
-            Err(error) if error.is::<LengthLimitError>() => Err(Error::TooLarge(bytes_max)),
-            Err(error) => Err(Error::connection(error)),
+    pub async fn read(&mut self, mut body: Incoming, bytes_max: usize) -> Result<Bytes, Error> {
+        let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+        if announced > bytes_max {
+            return Err(Error::TooLarge(bytes_max));
         }
+        // Collecting the frames first would need twice the memory.
+        let mut bytes = Vec::with_capacity(announced);
+        while let Some(frame) = drive(&mut self.driver, body.frame()).await {
+            let Ok(data) = frame.map_err(Error::connection)?.into_data() else { continue };
+            if data.len() > bytes_max - bytes.len() {
+                return Err(Error::TooLarge(bytes_max));
+            }
+            bytes.extend_from_slice(&data);
+        }
+        Ok(bytes.into())
     }
 
     /// Whether the connection can carry no further request.
@@ -123,4 +132,35 @@ async fn drive<T>(driver: &mut Fuse<BoxFuture<'static, ()>>, work: impl Future<O
         work.as_mut().poll(context)
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    /// Reads a response that has `rest` after its status line.
+    async fn read(rest: &str, bytes_max: usize) -> Result<Bytes, Error> {
+        let (socket, mut server) = tokio::io::duplex(1 << 10);
+        let mut connection = Connection::over(socket, None).await?;
+        let respond = async move {
+            server.read_u8().await.unwrap();
+            server.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes()).await.unwrap();
+        };
+        let (response, ()) = tokio::join!(connection.send(Request::default()), respond);
+        connection.read(response?.into_body(), bytes_max).await
+    }
+
+    #[tokio::test]
+    async fn body_must_be_complete_and_within_the_limit() {
+        for rest in [
+            "content-length: 3\r\n\r\nabc",
+            "transfer-encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n0\r\n\r\n",
+        ] {
+            assert_eq!(read(rest, 3).await.unwrap(), "abc");
+            assert!(matches!(read(rest, 2).await, Err(Error::TooLarge(2))));
+            assert!(matches!(read(&rest[..rest.len() - 1], 3).await, Err(Error::Connection(_))));
+        }
+    }
 }

@@ -174,7 +174,9 @@ async fn options_list_every_key_with_default_and_bounds() {
         assert!(!option.default_value.is_empty() && !option.bounds.is_empty());
         assert!(option.description.ends_with('.'), "{option:?}");
     }
-    assert!(options.iter().any(|option| option.key == "retention.ms"));
+    for key in ["retention.ms", "remote.storage.enable", "local.retention.bytes"] {
+        assert!(options.iter().any(|option| option.key == key), "{key}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use highwater_proto::batch::{Compression, LARGE_RECORD_BYTES_MAX};
 use highwater_proto::quantity::Quantity;
 use highwater_proto::typed::excerpt;
+use highwater_proto::v1::TopicOption;
 
 pub use self::describe::settings;
 pub use self::describe::{Setting, ValueKind};
@@ -422,6 +423,25 @@ pub fn changed(
     changed.retain(|name, _| !unset.contains(name));
     changed.extend(set.clone());
     changed
+}
+
+/// Describes [`TOPIC_KEYS`] and the keys of tiered storage, sorted by name.
+pub fn options() -> Vec<TopicOption> {
+    let option = |key: &str, default_value: &str, bounds, description: &str| TopicOption {
+        key: key.to_owned(),
+        default_value: default_value.to_owned(),
+        bounds,
+        description: description.to_owned(),
+    };
+    let own = TOPIC_KEYS.iter();
+    let own = own.map(|it| option(it.name, it.default_value, it.bounds.to_owned(), it.description));
+    let tiering = tiering::KEYS.into_iter().filter_map(|name| {
+        let key = kafka::find(name)?;
+        Some(option(name, key.default_value?, key.bounds(), key.description))
+    });
+    let mut options: Vec<_> = own.chain(tiering).collect();
+    options.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+    options
 }
 
 /// Whether a key concerns replication or tiering. Each cluster has its own values for these, so a

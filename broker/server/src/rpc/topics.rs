@@ -113,14 +113,6 @@ async fn list_options(
     _: ListenerContext,
     _: Request<v1::TopicServiceListOptionsRequest>,
 ) -> Result<Response<v1::TopicServiceListOptionsResponse>, Status> {
-    let options = topic_config::TOPIC_KEYS
-        .iter()
-        .map(|key| v1::TopicOption {
-            key: key.name.to_owned(),
-            default_value: key.default_value.to_owned(),
-            bounds: key.bounds.to_owned(),
-            description: key.description.to_owned(),
-        })
-        .collect();
+    let options = topic_config::options();
     Ok(Response::new(v1::TopicServiceListOptionsResponse { options }))
 }

@@ -143,18 +143,22 @@ pub(super) fn check_level(set: &BTreeMap<String, String>, level: u32) -> Result<
 }
 
 impl KafkaKey {
+    /// Describes the accepted values.
+    pub(super) fn bounds(&self) -> String {
+        match self.kind {
+            Kind::Number { min, max } => format!("a number from {min} to {max}"),
+            Kind::Replicas => "*, or PARTITION:NODE pairs separated by commas".to_owned(),
+            _ => "true or false".to_owned(),
+        }
+    }
+
     /// Converts a value to its stored form. The error is human-readable.
     pub(super) fn read(&self, value: &str) -> Result<String, String> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(format!("'{}' has more than {VALUE_BYTES_MAX} bytes", excerpt(value)));
         }
         let Some(stored) = self.kind.read(self.name, value) else {
-            let expected = match self.kind {
-                Kind::Number { min, max } => format!("a number from {min} to {max}"),
-                Kind::Replicas => "*, or PARTITION:NODE pairs separated by commas".to_owned(),
-                _ => "true or false".to_owned(),
-            };
-            return Err(format!("'{}' is not valid; expected {expected}", excerpt(value)));
+            return Err(format!("'{}' is not valid; expected {}", excerpt(value), self.bounds()));
         };
         match self.rejected {
             Some((rejected, why)) if rejected == stored => {

@@ -17,6 +17,7 @@ pub(super) const COPY_DISABLE: &str = "remote.log.copy.disable";
 pub(super) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 pub(super) const LOCAL_BYTES: &str = "local.retention.bytes";
 pub(super) const LOCAL_MS: &str = "local.retention.ms";
+pub(super) const KEYS: [&str; 5] = [ENABLE, COPY_DISABLE, DELETE_ON_DISABLE, LOCAL_BYTES, LOCAL_MS];
 
 /// A topic's parsed settings for tiered storage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

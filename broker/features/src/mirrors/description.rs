@@ -13,6 +13,11 @@ pub(super) fn lag(report: &MirrorPartitionReport, source_end: u64) -> Option<u64
     Some(report.source_end_offset?.max(source_end).saturating_sub(report.end_offset))
 }
 
+/// Returns the age of a recovery point, which a node with a slightly later time may have set.
+pub fn age_ms(recovery_point_ms: i64, now_ms: i64) -> u64 {
+    u64::try_from(now_ms - recovery_point_ms).unwrap_or(0)
+}
+
 /// `status` is `None` if the metadata leader did not respond.
 pub fn describe(
     local: &LocalMirror,
@@ -30,6 +35,7 @@ pub fn describe(
     let is_interrupted = problems.iter().any(|it| it.is_blocking && it.resource == SOURCE);
     for topic in local.topics.values() {
         problems.extend(failure(topic));
+        problems.extend(missing_report(topic, reports));
         if topic.mirrored.state == MirrorState::Mirroring && !is_interrupted {
             problems.extend(copy_problem(topic, reports));
         }
@@ -48,7 +54,6 @@ pub fn describe(
     // Once the mirror has stopped, the stored recovery point is final.
     let recovery_point_ms =
         status.recovery_point_ms.filter(|_| mirror.is_discovering).max(mirror.recovery_point_ms);
-    let age_ms = |point_ms: i64| u64::try_from(now_ms - point_ms).unwrap_or(0);
     let mut described = v1::Mirror {
         name: mirror.name.clone(),
         patterns: mirror.patterns.as_slice().to_vec(),
@@ -56,7 +61,7 @@ pub fn describe(
         is_discovering: mirror.is_discovering,
         copies_schemas: mirror.copies_schemas,
         recovery_point_ms,
-        recovery_point_age_ms: recovery_point_ms.map(age_ms),
+        recovery_point_age_ms: recovery_point_ms.map(|it| age_ms(it, now_ms)),
         remaining_ms: None,
         topics: local.topics.values().map(|it| describe_topic(it, &status, reports)).collect(),
         problems,
@@ -122,6 +127,13 @@ fn failure(topic: &LocalTopic) -> Option<MirrorProblem> {
     }
 }
 
+fn missing_report(topic: &LocalTopic, reports: &Reports) -> Option<MirrorProblem> {
+    let (index, _) =
+        topic.partitions().find(|(_, raft_group)| !reports.contains_key(raft_group))?;
+    let text = format!("has incomplete counts: the leader of partition {index} did not respond");
+    Some(notice(TOPIC, &topic.view.name, text))
+}
+
 fn copy_problem(topic: &LocalTopic, reports: &Reports) -> Option<MirrorProblem> {
     topic.partitions().find_map(|(index, raft_group)| {
         let report = reports.get(&raft_group)?;
@@ -132,4 +144,56 @@ fn copy_problem(topic: &LocalTopic, reports: &Reports) -> Option<MirrorProblem> 
             format!("is not being copied in partition {index}: {why}"),
         ))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::cluster::{MirroredTopic, PartitionView, TopicView};
+
+    /// Describes a topic of two partitions, each with 10 of the source's 40 offsets.
+    fn described(responding: &[u64]) -> v1::Mirror {
+        let (name, id) = ("orders".to_owned(), String::new());
+        let mirrored = Arc::new(MirroredTopic {
+            name: name.clone(),
+            topic_id: id.clone(),
+            mirror: String::new(),
+            source_id: Default::default(),
+            state: MirrorState::Mirroring,
+            failure: String::new(),
+        });
+        let partitions = [1, 2].map(|group| PartitionView { group, ..Default::default() }).into();
+        let view = TopicView { name: name.clone(), id, partitions, config: BTreeMap::new() };
+        let topic = LocalTopic { mirrored, view: Arc::new(view), queues: BTreeSet::new() };
+        let local = LocalMirror { mirror: Arc::default(), topics: [(name, topic)].into() };
+        let status = MirrorControllerStatus {
+            source_end_offsets: [(1, 40), (2, 40)].into(),
+            catch_up_per_minute: 120,
+            ..Default::default()
+        };
+        let report = MirrorPartitionReport {
+            end_offset: 10,
+            source_end_offset: Some(40),
+            ..Default::default()
+        };
+        let reports = responding.iter().map(|group| (*group, report.clone())).collect();
+        describe(&local, Some(status), &reports, 0)
+    }
+
+    #[test]
+    fn time_remaining_is_the_lag_at_the_catch_up_rate() {
+        let mirror = described(&[1, 2]);
+        assert_eq!((mirror.lag(), mirror.remaining_ms), (Some(60), Some(30_000)));
+        assert_eq!(mirror.problems, []);
+    }
+
+    #[test]
+    fn silent_leader_makes_the_lag_unknown_and_is_reported() {
+        let mirror = described(&[1]);
+        assert_eq!((mirror.lag(), mirror.remaining_ms), (None, None));
+        assert!(mirror.problems[0].text.contains("incomplete counts: the leader of partition 1"));
+    }
 }

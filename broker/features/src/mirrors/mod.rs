@@ -28,5 +28,5 @@ mod stragglers;
 pub mod target;
 
 pub use controller::Controller;
-pub use description::describe;
+pub use description::{age_ms, describe};
 pub use promotion::{Promotion, Verdict};

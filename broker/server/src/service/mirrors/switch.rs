@@ -16,6 +16,7 @@ use crate::access::Principal;
 use crate::cluster::forwarding::{REQUEST_TIMEOUT, within};
 use crate::cluster::{MirrorState, MirrorStop, MirrorView, TopicPatterns};
 use crate::error::BrokerError;
+use crate::mirrors::age_ms;
 use crate::mirrors::target::{LocalMirror, partition_calls};
 use crate::service::CallError;
 use crate::service::error::invalid;
@@ -108,7 +109,7 @@ impl MirrorService {
         self.audit(principal, name, "failed over", selected.as_ref());
         let described = self.await_writable(&local.mirror, finish_by).boxed().await?;
         // Later rounds of the remaining topics do not cover these.
-        let recovery_point_age_ms = recovery_point_ms.map(|it| self.clock.wall_ms().abs_diff(it));
+        let recovery_point_age_ms = recovery_point_ms.map(|it| age_ms(it, self.clock.wall_ms()));
         Ok(v1::Mirror { recovery_point_ms, recovery_point_age_ms, ..described })
     }
 

@@ -23,4 +23,11 @@ INTENDED = [
         reason="Kafka halves the fourth delivery and isolates the fifth; Highwater starts the fourth with one record",
         changes_state=True,
     ),
+    Intended(
+        "ShareFetch during a last delivery, *.responses",
+        kafka=(),
+        highwater=([],),
+        reason="a member that holds a record's last delivery gets no other, whose failure could use that delivery up",
+        changes_state=True,
+    ),
 ]

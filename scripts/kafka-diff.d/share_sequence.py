@@ -282,6 +282,8 @@ class Sequence:
         records_max, mode = self.random.choice((1, 3, 500)), self.random.randrange(2)
         deliveries = max((self.counts[offset] for offset in self.released), default=0)
         situation = f"of {'exactly' if mode else 'about'} {records_max}, after {deliveries} deliveries"
+        if any(self.counts[offset] == DELIVERY_LIMIT for offset in member.held):
+            situation = f"during a last delivery, {situation}"
         self.record("ShareFetch", situation, self.send_fetch(member, member.session_epoch, batches, records_max, mode))
 
     def send_acknowledge(self, member: Member, situation: str, batches: list[Message], **fields: object) -> None:

@@ -110,7 +110,8 @@ class Side(Cluster):
 
     def compact(self, is_done):
         def roll():
-            self.clock_ms += 2000
+            # Kafka measures a segment's age from its first batch, which may be a marker with the current time.
+            self.clock_ms = int(time.time() * 1000)
             self.write(["roll"], key=str)
             return is_done()
 
@@ -428,8 +429,9 @@ def compaction(move):
     assert target.settings()["cleanup.policy"] == "compact"
     for offset in offsets:
         assert target.offset(f"-{offset}") == sum(event.offset < offset for event in events), offset
-    copied = target.contents()
-    assert all(event[1:] in copied for event in source.events() if event.key != b"roll")
+    # The target compacts too, and may be ahead of the source.
+    expected, copied = ({event.key: event[1:] for event in side.events()} for side in (source, target))
+    assert copied == expected
 
 
 @case

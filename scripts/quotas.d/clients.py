@@ -243,7 +243,7 @@ def console_search(user: User, topic: str) -> Usage:
     cursor, seen = "", 0
     while True:
         page = user.http(f"/topics/{topic}?view=oldest&search=absent&next={cursor}").read()
-        cursor = re.findall(r"next=([^#\"]+)#events", page.decode())[0]
+        cursor = re.findall(r'rel="next" href="[^"]*next=([^"]+)"', page.decode())[0]
         passed = sum(int(position.split("e")[0]) for position in cursor.split(".")[1:])
         yield (passed - seen) * len(VALUE)
         seen = passed

@@ -4,4 +4,6 @@
 #[path = "../remote_formats.rs"]
 mod remote_formats;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| _ = remote_formats::decode(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    _ = remote_formats::decode(data);
+});

@@ -17,11 +17,11 @@ default_tier=(
     tools fmt lists test slow portable machine upgrade
     release instructions storeddata objectstorage flights powerloss chaos combined libraries kafka http console samples
     packages archive compose composeflights
-    scripts typescript deny advisories asan clippy doc cross
+    scripts typescript deny advisories clippy doc cross
 )
 full_tier=(
     "${default_tier[@]}"
-    tutorialbuild tutorial generated fuzzbuild cargoinstall shop quotas httpclients
+    asan tutorialbuild tutorial generated fuzzbuild cargoinstall shop quotas httpclients
     kafkadiff kafkasuites kafkacopy ecosystem schemasuites avro
 )
 
@@ -288,10 +288,11 @@ step_advisories() {
     return 1
 }
 
-# Prints the path of the full year of flights if there is one, or of the repository's week.
+# Prints the path of the full year of flights, or of the repository's week if there is none or in
+# the default tier.
 flights_file() {
     local file=$PWD/examples/data/flights-week1.csv.gz
-    [ ! -f "${HIGHWATER_TEST_DATA:-}/flights.csv.gz" ] || file=$HIGHWATER_TEST_DATA/flights.csv.gz
+    [ "$tier" = default ] || [ ! -f "${HIGHWATER_TEST_DATA:-}/flights.csv.gz" ] || file=$HIGHWATER_TEST_DATA/flights.csv.gz
     echo "${FLIGHTS_FILE:-$file}"
 }
 
@@ -342,7 +343,9 @@ step_powerloss() {
 # Three real processes in networks of their own: killed, stopped, cut off and half cut off, under load.
 # The script installs what it needs, and exits with 77 where it cannot.
 step_chaos() {
-    NO_BUILD=1 scripts/chaos --rounds "${CHAOS_ROUNDS:-3}" --faults 2
+    local rounds=3
+    [ "$tier" != default ] || rounds=1
+    NO_BUILD=1 scripts/chaos --rounds "${CHAOS_ROUNDS:-$rounds}" --faults 2
 }
 
 # All features at once, checked against a ledger.

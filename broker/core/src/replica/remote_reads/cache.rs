@@ -28,9 +28,10 @@ const COPIED_FRACTION: usize = 8;
 const PASSES_MIN: u64 = 4_096;
 /// Read-ahead covers what a reader consumes in this time, at its latest pace.
 const READ_AHEAD_TIME: Duration = Duration::from_secs(2);
-/// The ranges to read ahead for a reader whose pace is unknown, and for the fastest.
+/// The ranges to read ahead for a reader whose pace is unknown.
 const READ_AHEAD_FIRST: u64 = 2;
-const READ_AHEAD_MAX: u64 = 16;
+/// More than a node downloads at once, so that a slow range does not leave the other slots idle.
+const READ_AHEAD_MAX: u64 = 20;
 
 /// A verified range in memory.
 pub(super) struct LoadedRange {
@@ -352,6 +353,6 @@ mod tests {
         let it = Fixture::new();
         it.load(0..4);
         let reads = [(0, 0), (1, 0), (3, 10), (5, 510), (7, 60_000)];
-        assert_eq!(reads.map(|(from, now_ms)| it.read_at(from, now_ms).unwrap()), [0, 2, 16, 4, 1]);
+        assert_eq!(reads.map(|(from, now_ms)| it.read_at(from, now_ms).unwrap()), [0, 2, 20, 4, 1]);
     }
 }

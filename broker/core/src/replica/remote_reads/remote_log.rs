@@ -184,10 +184,11 @@ impl RemoteLog {
         let pointer = self.pointer()?;
         let (manifest, until) =
             (self.manifest(from).await?, pointer.local_start_offset.min(pointer.end_offset));
-        // Request all indexes at once. The reader may be at the last range of the first object.
+        // Request all indexes at once, and twice as far ahead, so that downloads do not pause for
+        // one at each object. The reader may be at the last range of the first object.
         let (mut indexes, mut covered) = (Vec::new(), 0);
         for object in manifest.objects_from(from) {
-            if covered >= ranges || object.base_offset >= until {
+            if covered >= 2 * ranges || object.base_offset >= until {
                 break;
             }
             let is_begun = object.base_offset < from;

@@ -15,13 +15,13 @@ fi
 quick_tier=(fmt lists scripts clippy lints unit)
 default_tier=(
     tools fmt lists test slow portable machine upgrade
-    release instructions storeddata objectstorage flights powerloss chaos combined libraries kafka http console samples
+    release instructions storeddata objectstorage flights powerloss chaos combined libraries kafka console samples
     packages archive compose composeflights
     scripts typescript deny advisories clippy doc cross
 )
 full_tier=(
     "${default_tier[@]}"
-    asan tutorialbuild tutorial generated fuzzbuild cargoinstall shop quotas httpclients
+    asan tutorialbuild tutorial generated fuzzbuild cargoinstall shop quotas http httpclients
     kafkadiff kafkasuites kafkacopy ecosystem schemasuites avro
 )
 
@@ -193,12 +193,18 @@ step_test() {
 # Large-scale tests, and those that wait for a long timeout.
 step_slow() { RUST_TEST_THREADS=$test_threads run_ignored 'more time'; }
 
-# Tests on the platform implementation that macOS uses, and a type check for macOS and ARM Linux.
+# Tests on the platform implementation that macOS uses.
 step_portable() {
     [ "$tier" != full ] || set -- --all
     RUST_TEST_THREADS=$test_threads scripts/platforms/portable-tests "$@"
 }
-step_cross() { scripts/platforms/cross-check; }
+
+# A type check for macOS and ARM Linux. The whole workspace costs more than Clippy does, so the
+# default tier checks the two crates that call libc.
+step_cross() {
+    [ "$tier" != default ] || set -- --package=highwater-{platform,storage}
+    scripts/platforms/cross-check "$@"
+}
 
 # Runs the tests marked #[ignore = "needs NEED"] for each NEED given, and fails unless all of them ran.
 run_ignored() {
@@ -363,8 +369,11 @@ step_kafka() { run_scripts kafka-clients secured; }
 # The HTTP API beside its own description.
 step_http() { NO_BUILD=1 scripts/http-check; }
 
-# The console's tasks and pages in a real browser.
-step_console() { NO_BUILD=1 scripts/console-pages; }
+# The console's tasks and pages in a real browser. The default tier has the most common tasks.
+step_console() {
+    [ "$tier" != default ] || set -- -k test_login -k test_events -k test_manage -k test_queues
+    NO_BUILD=1 scripts/console-pages "$@"
+}
 
 # The samples in the README and the manual.
 step_samples() { NO_BUILD=1 scripts/samples; }

@@ -63,7 +63,8 @@ def conditions(results: dict[str, Result]) -> str:
     for name, result in results.items():
         count = min(map(len, result.sides.values()))
         length = f"{min(result.seconds, 60 * count)} s" if name == "soak" else f"{count} × {result.seconds} s"
-        versions = ", ".join(dict.fromkeys(result.versions.values()))
+        # The manual names versions; only the JSON file keeps their commits.
+        versions = ", ".join(dict.fromkeys(it.partition(" (")[0] for it in result.versions.values()))
         groups.setdefault((length, versions, result.machine), []).append(name)
     rows = []
     for shared, names in groups.items():

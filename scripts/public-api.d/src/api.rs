@@ -73,26 +73,26 @@ impl Api {
             }
         }
     }
-
-    /// Formats the facts for a release's file. A type's traits share a line: `impl A | B for T`.
-    pub fn to_record(&self) -> String {
-        let mut lines = Vec::new();
-        let mut traits = BTreeMap::<_, Vec<_>>::new();
-        for fact in &self.facts {
-            match split_impl(fact) {
-                Some((name, target)) => traits.entry(target).or_default().push(name),
-                None => lines.push(format!("{fact}\n")),
-            }
-        }
-        for (target, names) in traits {
-            lines.push(format!("impl {} for {target}\n", names.join(" | ")));
-        }
-        lines.concat()
-    }
 }
 
-/// Returns the facts that [`Api::to_record`] wrote.
-pub fn parse_record(record: &str) -> Vec<String> {
+/// Formats facts for a file. A type's traits share a line: `impl A | B for T`.
+pub fn format_record(facts: &BTreeSet<String>) -> String {
+    let mut lines = Vec::new();
+    let mut traits = BTreeMap::<_, Vec<_>>::new();
+    for fact in facts {
+        match split_impl(fact) {
+            Some((name, target)) => traits.entry(target).or_default().push(name),
+            None => lines.push(format!("{fact}\n")),
+        }
+    }
+    for (target, names) in traits {
+        lines.push(format!("impl {} for {target}\n", names.join(" | ")));
+    }
+    lines.concat()
+}
+
+/// Returns the facts that [`format_record`] wrote.
+pub fn parse_record(record: &str) -> BTreeSet<String> {
     let facts = record.lines().flat_map(|line| match split_impl(line) {
         Some((names, target)) => {
             names.split(" | ").map(|name| format!("impl {name} for {target}")).collect()

@@ -13,34 +13,38 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::api::{Api, parse_record};
+use crate::api::{Api, format_record, parse_record};
 use crate::compare::Comparison;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-const USAGE: &str = "usage: PUBLIC_JSON... -- INTERNAL_JSON... [-- ACCEPTED RECORD...]";
+const USAGE: &str =
+    "usage: (list | record RECORD | check RECORD ACCEPTED) -- PUBLIC_JSON... -- INTERNAL_JSON...";
 
-/// Returns the problems with the named `records`. `accepted` lists facts that need not hold.
-fn problems(today: Api, records: &[(String, String)], accepted: &str) -> Vec<String> {
+/// Returns the facts of `record` that no longer hold. `accepted` lists facts that need not hold.
+fn problems(today: Api, record: &str, accepted: &str) -> Vec<String> {
     let today = Comparison::new(today);
-    let accepted: BTreeSet<_> =
+    let mut unused: BTreeSet<_> =
         accepted.lines().filter(|line| !line.is_empty() && !line.starts_with("//")).collect();
-    let mut unused = accepted.clone();
     let mut problems = Vec::new();
-    for (release, record) in records {
-        if record.is_empty() {
-            problems.push(format!("{release}: the record is empty"));
-        }
-        for fact in parse_record(record) {
-            let Some(reason) = today.breakage(&fact) else { continue };
-            unused.remove(fact.as_str());
-            if !accepted.contains(fact.as_str()) {
-                problems.push(format!("{release}: {fact}\n    {reason}"));
-            }
+    if record.is_empty() {
+        problems.push("the record is empty".to_owned());
+    }
+    for fact in parse_record(record) {
+        let Some(reason) = today.breakage(&fact) else { continue };
+        if !unused.remove(fact.as_str()) {
+            problems.push(format!("{fact}\n    {reason}"));
         }
     }
     problems.extend(unused.iter().map(|fact| format!("accepted, but not a change: {fact}")));
     problems
+}
+
+/// Returns `record` with the facts of `release` added.
+fn merge(record: &str, release: Api) -> String {
+    let mut facts = parse_record(record);
+    facts.extend(release.facts);
+    format_record(&facts)
 }
 
 fn read(file: &Path) -> Result<String> {
@@ -49,21 +53,20 @@ fn read(file: &Path) -> Result<String> {
 }
 
 fn run(arguments: &[PathBuf]) -> Result<()> {
-    match arguments.split(|word| word.as_os_str() == "--").collect::<Vec<_>>()[..] {
-        [public, internal] => print!("{}", Api::read(public, internal)?.to_record()),
-        [public, internal, [accepted, files @ ..]] if !files.is_empty() => {
-            let mut records = Vec::new();
-            for file in files {
-                records.push((file.file_stem().ok_or(USAGE)?.display().to_string(), read(file)?));
-            }
-            let problems = problems(Api::read(public, internal)?, &records, &read(accepted)?);
+    let groups: Vec<_> = arguments.split(|word| word.as_os_str() == "--").collect();
+    let [[command, files @ ..], public, internal] = groups[..] else { return Err(USAGE.into()) };
+    let api = Api::read(public, internal)?;
+    match (command.to_str(), files) {
+        (Some("list"), []) => print!("{}", format_record(&api.facts)),
+        (Some("record"), [record]) => fs::write(record, merge(&read(record)?, api))?,
+        (Some("check"), [record, accepted]) => {
+            let record = read(record)?;
+            let problems = problems(api, &record, &read(accepted)?);
             if !problems.is_empty() {
                 println!("{}", problems.join("\n"));
                 return Err(format!("{} incompatible changes", problems.len()).into());
             }
-            for (release, record) in records {
-                println!("{release}: {} facts checked", parse_record(&record).len());
-            }
+            println!("{} released facts checked", parse_record(&record).len());
         }
         _ => return Err(USAGE.into()),
     }

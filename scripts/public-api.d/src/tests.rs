@@ -85,8 +85,8 @@ fn document(toy: &str, inner: &str, flags: &str) -> Api {
 }
 
 fn check(released: &str, toy: &str, inner: &str) -> Vec<String> {
-    let record = document(released, "", "").to_record();
-    problems(document(toy, inner, "--document-hidden-items"), &[("v1".into(), record)], "")
+    let record = format_record(&document(released, "", "").facts);
+    problems(document(toy, inner, "--document-hidden-items"), &record, "")
 }
 
 /// Puts one column of each case into a module, so that one run of rustdoc covers all cases.
@@ -122,22 +122,33 @@ fn facade_must_reexport_each_released_item() {
     let released = "pub struct A; impl A { pub fn f(&self, _: A) {} } pub fn forgotten() {}";
     let inner = format!("mod private {{ {released} }} pub use private::{{A, forgotten}};");
     let problems = check(released, "pub use inner::A;", &inner);
-    assert_eq!(problems, ["v1: pub fn toy::forgotten()\n    removed or changed"]);
+    assert_eq!(problems, ["pub fn toy::forgotten()\n    removed or changed"]);
 }
 
 #[test]
 fn record_omits_hidden_and_internal_items() {
     let inner = "pub struct A; impl A { pub fn f() {} #[doc(hidden)] pub fn g() {} } pub fn h() {}";
-    let record = document("pub use inner::A;", inner, "").to_record();
+    let record = format_record(&document("pub use inner::A;", inner, "").facts);
     let functions: Vec<_> = record.lines().filter(|line| line.starts_with("pub fn")).collect();
     assert_eq!(functions, ["pub fn toy::A::f()"]);
 }
 
 #[test]
-fn empty_records_and_unused_exceptions_are_problems() {
-    let records = [("v1".into(), "pub fn toy::f()".into()), ("v2".into(), String::new())];
+fn merged_record_keeps_the_facts_of_each_release_once() {
+    let first = "pub fn toy::f()\npub fn toy::g()\nimpl Copy | Send for toy::S\n";
+    let facts = parse_record("pub fn toy::g()\npub fn toy::h()\nimpl Send | Sync for toy::S\n");
     assert_eq!(
-        problems(Api::default(), &records, "// A reason.\npub fn toy::f()\n\npub fn toy::g()"),
-        ["v2: the record is empty", "accepted, but not a change: pub fn toy::g()"]
+        merge(first, Api { facts, ..Api::default() }),
+        "pub fn toy::f()\npub fn toy::g()\npub fn toy::h()\nimpl Copy | Send | Sync for toy::S\n"
+    );
+}
+
+#[test]
+fn empty_record_and_unused_exceptions_are_problems() {
+    assert_eq!(problems(Api::default(), "", ""), ["the record is empty"]);
+    let accepted = "// A reason.\npub fn toy::f()\n\npub fn toy::g()";
+    assert_eq!(
+        problems(Api::default(), "pub fn toy::f()", accepted),
+        ["accepted, but not a change: pub fn toy::g()"]
     );
 }

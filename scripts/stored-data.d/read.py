@@ -4,6 +4,7 @@ Usage: read.py BINARY_DIRECTORY UNPACKED_ARCHIVE FIRST_PORT
 
 Only fields that every release has are printed, so that the output of all versions is comparable.
 The hashes that the archive's file `expected` lists are computed too, and written to `hashes` beside it.
+If the archive has a bucket, the AWS_ variables must name a store that holds its objects.
 """
 
 import hashlib
@@ -11,7 +12,9 @@ import json
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
@@ -19,11 +22,20 @@ from urllib.request import urlopen
 NOT_ALLOWED = 4
 # The longest retention allowed. With the default, the stored offsets would expire after a week.
 OFFSETS_RETENTION_MS = 3_153_600_000_000
+# Brokers run on a fixed date, because stored schedules become due and dead letters expire.
+DATE = "2026-12-31"
 # The prefixes of the --listen flags, in the order of their ports.
 LISTENERS = ("", "internal-", "http-", "kafka-", "web-", "schema-")
+# The first port of a second node, which lib.sh has found to be free.
+UNUSED_PORT_OFFSET = 10
+START_TIMEOUT_S = 120
+# `consume --follow` would wait forever for a lost event.
+COMMAND_TIMEOUT_S = 180
 RECORD_FIELDS = ("offset", "timestamp_ms", "key", "value", "headers")
 
 Record = dict[str, Any]
+# What clients can read, and the lines of the file `hashes`.
+Contents = tuple[dict[str, Any], list[str]]
 
 
 def pick(item: dict[str, Any], *fields: str) -> dict[str, Any]:
@@ -38,7 +50,7 @@ class Cli:
         self.command = [str(binaries / "broker-cli"), server, "--timeout=60s", *credentials]
 
     def run(self, *arguments: str) -> bytes:
-        return subprocess.check_output([*self.command, *arguments])
+        return subprocess.check_output([*self.command, *arguments], timeout=COMMAND_TIMEOUT_S)
 
     def json(self, *arguments: str) -> Any:
         return json.loads(self.run(*arguments, "-o", "json"))
@@ -52,6 +64,43 @@ class Cli:
         if result.returncode not in (0, NOT_ALLOWED):
             sys.exit(result.stderr.decode())
         return result.returncode == 0
+
+    def publish(self, topic: str) -> str:
+        """Publishes one event, and returns "accepted" or the exit code."""
+        command = [*self.command, "produce", topic]
+        result = subprocess.run(command, input=b"event\n", capture_output=True, check=False)
+        return f"exit code {result.returncode}" if result.returncode else "accepted"
+
+
+def is_ready(port: int) -> bool:
+    try:
+        with urlopen(f"http://127.0.0.1:{port + LISTENERS.index('http-')}/readyz", timeout=10):
+            return True
+    except OSError:
+        return False
+
+
+@contextmanager
+def running_broker(binaries: Path, data: Path, port: int, *settings: str) -> Iterator[None]:
+    """Starts a broker, waits until it is ready, and kills it on exit."""
+    settings += (f"groups.offsets_retention_ms={OFFSETS_RETENTION_MS}",)
+    command = [str(binaries / "broker"), f"--data-dir={data}", *(f"--set={it}" for it in settings)]
+    # Earlier releases have fewer listeners.
+    supported = subprocess.check_output([command[0], "--help"], text=True)
+    flags = [f"--{it}listen" for it in LISTENERS]
+    command += [f"{it}=127.0.0.1:{port + n}" for n, it in enumerate(flags) if it in supported]
+    with data.with_name("broker.log").open("a") as log:
+        broker = subprocess.Popen(command, stdout=log, stderr=log)
+    try:
+        deadline = time.monotonic() + START_TIMEOUT_S
+        while not is_ready(port):
+            if broker.poll() is not None or time.monotonic() > deadline:
+                sys.exit(f"the broker did not become ready: see {log.name}")
+            time.sleep(0.05)
+        yield
+    finally:
+        broker.kill()
+        broker.wait()
 
 
 def sha256(text: str) -> str:
@@ -79,6 +128,10 @@ def read_topic(cli: Cli, listed: dict[str, Any]) -> dict[str, Any]:
         bounds = ("high_watermark",) if is_compacted else ("log_start_offset", "high_watermark")
         partitions.append({**pick(partition, *bounds), "records": records})
     return {**pick(listed, "id", "config"), "partitions": partitions}
+
+
+def read_topics(cli: Cli) -> dict[str, Any]:
+    return {it["name"]: read_topic(cli, it) for it in cli.json("topic", "list")}
 
 
 def read_groups(cli: Cli) -> dict[str, Any]:
@@ -143,20 +196,25 @@ def hashes_of_6229031(cli: Cli) -> Iterator[str]:
     yield f"{sha256(''.join(table))}  -"
 
 
-def hashes_of_889f87c(cli: Cli) -> Iterator[str]:
-    def digest(label: str, output: bytes) -> str:
-        return f"{label} {sha256(output.decode())[:32]} {len(output.splitlines())}"
+def short_hash(label: str, output: bytes) -> str:
+    return f"{label} {sha256(output.decode())[:32]} {len(output.splitlines())}"
 
+
+def drain_queue(cli: Cli, queue: str, count: int) -> bytes:
+    """Finishes `count` jobs, and returns their values in numeric order, one on each line."""
+    jobs = cli.run("consume", "--queue", queue, "-n", str(count), "--follow", "-f", "%v\n")
+    return b"".join(sorted(jobs.splitlines(keepends=True), key=int))
+
+
+def hashes_of_889f87c(cli: Cli) -> Iterator[str]:
     uncommitted = cli.run("consume", "ledger", "--uncommitted", "-f", "%o %v\n")
-    yield digest("data uncommitted", uncommitted)
+    yield short_hash("data uncommitted", uncommitted)
     for source, prefix, queue in (("data", "", "work"), ("backup", "restored-", "restored-jobs.work")):
         for topic in ("ledger", "jobs", "jobs.failed", "accounts"):
-            yield digest(f"{source} {topic}", cli.run("consume", prefix + topic, "-f", "%o %k %v\n"))
+            yield short_hash(f"{source} {topic}", cli.run("consume", prefix + topic, "-f", "%o %k %v\n"))
         decoded = cli.run("consume", f"{prefix}typed", "--decode", "-f", "%v\n")
-        yield digest(f"{source} decoded", decoded.replace(b" ", b""))
-        jobs = cli.run("consume", "--queue", queue, "-n", "55", "--follow", "-f", "%v\n")
-        in_order = b"".join(sorted(jobs.splitlines(keepends=True), key=int))
-        yield digest(f"{source} unfinished jobs", in_order)
+        yield short_hash(f"{source} decoded", decoded.replace(b" ", b""))
+        yield short_hash(f"{source} unfinished jobs", drain_queue(cli, queue, 55))
 
 
 def read_schemas_and_schedules(port: int) -> dict[str, Any]:
@@ -172,49 +230,104 @@ def read_schemas_and_schedules(port: int) -> dict[str, Any]:
     }
 
 
+def hashes_of_3b6e29c(cli: Cli, source: str) -> Iterator[str]:
+    for topic in ("archive", "promoted", "following", "jobs"):
+        yield short_hash(f"{source} {topic}", cli.run("consume", topic, "-f", "%o %k %v\n"))
+    yield short_hash(f"{source} unfinished refunds", drain_queue(cli, "refunds", 30))
+
+
+def read_mirrors(cli: Cli) -> dict[str, Any]:
+    mirrors = {}
+    for mirror in cli.json("mirror", "list"):
+        topics = [pick(it, "name", "state", "copied_offsets") for it in mirror["topics"]]
+        fields = pick(mirror, "patterns", "source_cluster_id", "recovery_point_ms")
+        mirrors[mirror["name"]] = {**fields, "topics": topics}
+    return mirrors
+
+
+def read_work(cli: Cli) -> dict[str, Any]:
+    """Returns the filtered queue, the recurring schedule, and the offset that a group gets next."""
+    (queue,) = cli.json("queue", "list")
+    (schedule,) = cli.json("schedule", "list")
+    (billed,) = cli.consume("promoted", "-g", "billing", "-n", "1", "--follow")
+    return {
+        "queue": pick(queue, "name", "topic")
+        | pick(queue["config"], "filter", "dead_letter_topic"),
+        "schedule": pick(schedule, "id", "topic", "at_ms", "state")
+        | pick(schedule["recurring"], "cron", "time_zone", "catch_up_ms", "next_at_ms"),
+        "billing continues at": billed["offset"],
+    }
+
+
+def read_3b6e29c(binaries: Path, stored: Path, port: int) -> Contents:
+    """Reads the data directory, then restores the bucket's backup and tiers to a new cluster."""
+    cli = Cli(binaries, port)
+    store = (
+        f"remote.endpoint={os.environ['AWS_ENDPOINT_URL']}",
+        f"remote.access_key_id={os.environ['AWS_ACCESS_KEY_ID']}",
+        f"remote.secret_access_key={os.environ['AWS_SECRET_ACCESS_KEY']}",
+    )
+    # Nothing listens at the mirror's source, so this cluster does not become healthy.
+    source = f"mirrors.sources.old.servers=127.0.0.1:{port + UNUSED_PORT_OFFSET}"
+    settings = (*store, "remote.url=s3://events/tiers", source)
+    with running_broker(binaries, stored / "data", port, *settings):
+        found = {"topics": read_topics(cli), "groups": read_groups(cli)}
+    # The second start reads what the first one wrote while it recovered.
+    with running_broker(binaries, stored / "data", port, *settings):
+        small = cli.run("consume", "small", "-f", "%p %o %k %v\n").splitlines(keepends=True)
+        hashes = [short_hash("data small", b"".join(sorted(small)))]
+        hashes += hashes_of_3b6e29c(cli, "data")
+        found |= read_work(cli) | {"mirrors": read_mirrors(cli)}
+        found["publishing"] = {topic: cli.publish(topic) for topic in ("following", "promoted")}
+    with running_broker(binaries, stored / "restored", port, *store, "remote.url=s3://events/new"):
+        cli.run("cluster", "health", "--wait")
+        cli.run("backup", "restore", "s3://events/backup")
+        topics = {name: pick(it, "config", "partitions") for name, it in read_topics(cli).items()}
+        found["backup"] = {"topics": topics, **read_work(cli)}
+        hashes += hashes_of_3b6e29c(cli, "backup")
+        cli.run("topic", "restore", "archive", "--from=s3://events/tiers", "--as=from-tiers")
+        tiers = cli.run("consume", "from-tiers", "-n", "20000", "-f", "%o %k %v\n")
+        hashes.append(short_hash("tiers archive", tiers))
+    return found, hashes
+
+
 # Each release's `expected` hashes its records in another form.
 HASHES = {"6109f82": hashes_of_6109f82, "6229031": hashes_of_6229031, "889f87c": hashes_of_889f87c}
 
 
-def read(binaries: Path, stored: Path, port: int) -> dict[str, Any]:
+def read_without_bucket(binaries: Path, stored: Path, port: int) -> Contents:
     has_users = (stored / "key").exists()
     cli = Cli(binaries, port, *([f"--api-key-file={stored / 'key'}"] if has_users else []))
-    cli.run("cluster", "health", "--wait")
-    found = {
-        "topics": {it["name"]: read_topic(cli, it) for it in cli.json("topic", "list")},
-        "groups": read_groups(cli),
-    }
-    if has_users:
-        billing = Cli(binaries, port, "--user=billing", f"--password-file={stored / 'password'}")
-        found["access"] = read_access(cli, billing, Cli(binaries, port))
-    if (stored / "backup").exists():
-        found["backup"] = read_backup(cli, stored / "backup")
-    if stored.name == "889f87c":
-        found |= read_schemas_and_schedules(port)
-    (stored / "hashes").write_text("".join(f"{line}\n" for line in HASHES[stored.name](cli)))
-    return found
+    with running_broker(binaries, stored / "data", port):
+        cli.run("cluster", "health", "--wait")
+        found = {"topics": read_topics(cli), "groups": read_groups(cli)}
+        if has_users:
+            password = f"--password-file={stored / 'password'}"
+            billing = Cli(binaries, port, "--user=billing", password)
+            found["access"] = read_access(cli, billing, Cli(binaries, port))
+        if (stored / "backup").exists():
+            found["backup"] = read_backup(cli, stored / "backup")
+        if stored.name == "889f87c":
+            found |= read_schemas_and_schedules(port)
+        return found, list(HASHES[stored.name](cli))
+
+
+def set_date_of_subprocesses() -> None:
+    """Leaves this process on the real clock, because time.sleep fails under libfaketime."""
+    printenv = ["faketime", "-m", DATE, "printenv", "LD_PRELOAD", "FAKETIME"]
+    library, offset = subprocess.check_output(printenv, text=True).splitlines()
+    os.environ.update(LD_PRELOAD=library, FAKETIME=offset, FAKETIME_DONT_FAKE_MONOTONIC="1")
 
 
 def main() -> None:
     binaries, stored, port = Path(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3])
     for name in [name for name in os.environ if name.startswith("HIGHWATER_")]:
         del os.environ[name]
-    command = [
-        str(binaries / "broker"),
-        f"--data-dir={stored / 'data'}",
-        f"--set=groups.offsets_retention_ms={OFFSETS_RETENTION_MS}",
-    ]
-    # Earlier releases have fewer listeners.
-    supported = subprocess.check_output([command[0], "--help"], text=True)
-    flags = [f"--{it}listen" for it in LISTENERS]
-    command += [f"{it}=127.0.0.1:{port + n}" for n, it in enumerate(flags) if it in supported]
-    with (stored / "broker.log").open("w") as log:
-        broker = subprocess.Popen(command, stdout=log, stderr=log)
-    try:
-        print(json.dumps(read(binaries, stored, port), indent=1, sort_keys=True))
-    finally:
-        broker.kill()
-        broker.wait()
+    set_date_of_subprocesses()
+    read = read_3b6e29c if stored.name == "3b6e29c" else read_without_bucket
+    found, hashes = read(binaries, stored, port)
+    (stored / "hashes").write_text("".join(f"{line}\n" for line in hashes))
+    print(json.dumps(found, indent=1, sort_keys=True))
 
 
 if __name__ == "__main__":

@@ -8,8 +8,9 @@ source "$root/scripts/chaos.d/combined-store.sh"
 
 # How long anything may take that has to happen eventually.
 deadline_s=${CHAOS_DEADLINE_S:-180}
-# The release from which the step `upgrade` starts.
-previous_release=889f87c
+# The step `upgrade` starts from the first release with an even seed, and from the second with an
+# odd one. Only the first has a lower feature level, and only the second has tiered storage.
+upgrade_releases=(889f87c 3b6e29c)
 workload_pid='' plan=() mounted=()
 
 # Whether the run can include the step $1.
@@ -42,7 +43,10 @@ install_combined() {
     need faketime faketime
     libfaketime=$(faketime -m -f +0 printenv LD_PRELOAD)
     if is_planned fill_disk; then need mkfs.ext4 e2fsprogs; fi
-    if is_planned upgrade; then previous_bin=$("$root/scripts/releases")/$previous_release; fi
+    if is_planned upgrade; then
+        previous_release=${upgrade_releases[seed % ${#upgrade_releases[@]}]}
+        previous_bin=$("$root/scripts/releases")/$previous_release
+    fi
 }
 
 # Calls a method of `Workload` in combined/workload.py, and waits for it.

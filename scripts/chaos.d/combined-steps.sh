@@ -57,6 +57,12 @@ upgrade() {
     say "  second upgrade, and cluster finalize"
     roll_to "$bin"
     admin cluster finalize
+    # This release has today's feature level.
+    if [ "$previous_release" = 3b6e29c ]; then
+        read_feature_level
+        [ "$level" = "$old_level" ] || die "'cluster finalize' changed the feature level to $level"
+        return
+    fi
     deadline=$((SECONDS + deadline_s))
     until read_feature_level && [ "$level" -gt "$old_level" ]; do
         [ "$SECONDS" -lt "$deadline" ] || die "the feature level is still $level after 'cluster finalize'"

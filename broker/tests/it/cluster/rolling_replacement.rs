@@ -18,6 +18,7 @@ use crate::kafka::transactions::client::KafkaClient;
 use crate::kafka::transactions::producer::TOPIC as TRANSACTIONAL_TOPIC;
 
 const TOPIC: &str = "events";
+const RELEASES_WITHOUT_TRANSACTIONS: [&str; 2] = ["6109f82", "6229031"];
 
 /// The current nodes of a cluster whose membership changes.
 struct Members {
@@ -181,6 +182,12 @@ async fn rolling_upgrade_from_889f87c_loses_no_event() {
     upgrade_under_load("889f87c").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binaries"]
+async fn rolling_upgrade_from_3b6e29c_loses_no_event() {
+    upgrade_under_load("3b6e29c").await;
+}
+
 /// Starts three nodes of `release`, and upgrades, downgrades and upgrades them one at a time while
 /// a client publishes. Transactions that the release lacks must wait for finalization.
 async fn upgrade_under_load(release: &str) {
@@ -214,7 +221,7 @@ async fn upgrade_under_load(release: &str) {
                 restart(member, binary).await;
             }
         }
-        if release != "889f87c" {
+        if RELEASES_WITHOUT_TRANSACTIONS.contains(&release) {
             members.nodes[1].assert_rejects_transactions(&client).await;
         }
         until("finalization", || async { client.admin().finalize_upgrade().await.is_ok() }).await;

@@ -47,8 +47,9 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("broker/filter", &[]),
     ("broker/remote", &["proto", "transport"]),
     ("broker/schemas", &[]),
-    // Stand-ins for third-party crates.
+    // Replaces the third-party crate `raft-proto`.
     ("broker/raft/messages", &[]),
+    // An empty package in a separate workspace (ADR 96).
     ("broker/raft/protobuf", &[]),
     ("client", &["derive", "proto", "transport"]),
     ("client/derive", &[]),

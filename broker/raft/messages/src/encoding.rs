@@ -3,10 +3,17 @@
 //! Raft decodes configuration changes from proposed entries, and computes the size of entries. The
 //! network and the log use separate encodings.
 
+use std::any::Any;
+use std::io::{self, Read as _};
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use prost::Message as _;
 use prost::encoding::encoded_len_varint;
-use protobuf::{Message, ProtobufError};
+use protobuf::reflect::MessageDescriptor;
+use protobuf::{
+    Clear, CodedInputStream, CodedOutputStream, Message, ProtobufResult, UnknownFields,
+};
 
 use crate::eraftpb::{
     ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, Entry,
@@ -115,11 +122,15 @@ impl From<EncodedChange> for ConfChange {
     }
 }
 
-fn merged<E: prost::Message>(mut before: E, bytes: &[u8]) -> Result<E, ProtobufError> {
-    before.merge(bytes).map_err(|error| ProtobufError(error.to_string()))?;
+fn merged<E: prost::Message>(mut before: E, bytes: &[u8]) -> ProtobufResult<E> {
+    before.merge(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     Ok(before)
 }
 
+/// Implements rust-protobuf's `Message` with prost's codec.
+///
+/// Raft calls only the first three methods. The messages have no descriptor and keep no unknown
+/// fields, so `descriptor` and `mut_unknown_fields` panic.
 macro_rules! encoded_as {
     ($message:ty, $encoded:ty, $size:expr) => {
         impl Message for $message {
@@ -129,13 +140,66 @@ macro_rules! encoded_as {
                 u32::try_from(size(self)).unwrap_or(u32::MAX)
             }
 
-            fn write_to_bytes(&self) -> Result<Vec<u8>, ProtobufError> {
+            fn write_to_bytes(&self) -> ProtobufResult<Vec<u8>> {
                 Ok(<$encoded>::from(self.clone()).encode_to_vec())
             }
 
-            fn merge_from_bytes(&mut self, bytes: &[u8]) -> Result<(), ProtobufError> {
+            fn merge_from_bytes(&mut self, bytes: &[u8]) -> ProtobufResult<()> {
                 *self = merged(<$encoded>::from(self.clone()), bytes)?.into();
                 Ok(())
+            }
+
+            fn get_cached_size(&self) -> u32 {
+                self.compute_size()
+            }
+
+            fn write_to_with_cached_sizes(
+                &self,
+                output: &mut CodedOutputStream<'_>,
+            ) -> ProtobufResult<()> {
+                output.write_raw_bytes(&self.write_to_bytes()?)
+            }
+
+            fn merge_from(&mut self, input: &mut CodedInputStream<'_>) -> ProtobufResult<()> {
+                let mut bytes = Vec::new();
+                input.read_to_end(&mut bytes)?;
+                self.merge_from_bytes(&bytes)
+            }
+
+            fn is_initialized(&self) -> bool {
+                true
+            }
+
+            fn new() -> Self {
+                Self::default()
+            }
+
+            fn default_instance() -> &'static Self {
+                static DEFAULT: LazyLock<$message> = LazyLock::new(Default::default);
+                &DEFAULT
+            }
+
+            fn as_any(&self) -> &dyn Any {
+                self
+            }
+
+            fn descriptor(&self) -> &'static MessageDescriptor {
+                panic!("{} has no descriptor", stringify!($message))
+            }
+
+            fn get_unknown_fields(&self) -> &UnknownFields {
+                static NONE: LazyLock<UnknownFields> = LazyLock::new(UnknownFields::new);
+                &NONE
+            }
+
+            fn mut_unknown_fields(&mut self) -> &mut UnknownFields {
+                panic!("{} cannot store unknown fields", stringify!($message))
+            }
+        }
+
+        impl Clear for $message {
+            fn clear(&mut self) {
+                *self = Self::default();
             }
         }
     };
@@ -198,6 +262,29 @@ mod tests {
         let mut read = ConfChange::default();
         read.merge_from_bytes(&old.write_to_bytes().unwrap()).unwrap();
         assert_eq!(read, old);
+    }
+
+    #[test]
+    fn delimited_messages_round_trip_through_one_stream() {
+        let entries = [entry(), Entry::default(), Entry { term: 5, ..Entry::default() }];
+        let mut bytes = Vec::new();
+        for entry in &entries {
+            entry.write_length_delimited_to_vec(&mut bytes).unwrap();
+        }
+        let mut input = CodedInputStream::from_bytes(&bytes);
+        for entry in entries {
+            assert_eq!(input.read_message::<Entry>().unwrap(), entry);
+        }
+        assert!(input.eof().unwrap());
+    }
+
+    /// The input of RUSTSEC-2024-0437, which `deny.toml` ignores.
+    #[test]
+    fn deeply_nested_unknown_groups_are_rejected() {
+        let start_of_group_15 = (15 << 3) | 3;
+        let bytes = vec![start_of_group_15; 1 << 20];
+        let error = ConfChangeV2::default().merge_from_bytes(&bytes).unwrap_err();
+        assert!(error.to_string().contains("recursion limit"), "{error}");
     }
 
     /// The expected bytes are what rust-protobuf 2.28 writes for the same change.

@@ -1,6 +1,6 @@
 //! A replacement for `raft-proto` that defines the messages of raft 0.7 as plain types.
 //!
-//! The original needs protoc 3.x, and bundles none for Apple silicon (ADR 30). The network and the
+//! The original needs protoc 3.x, and bundles none for Apple silicon (ADR 96). The network and the
 //! log use their own encodings, not these types.
 
 use std::borrow::Cow;

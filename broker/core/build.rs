@@ -1,4 +1,7 @@
 //! Sets `HIGHWATER_COMMIT` and `HIGHWATER_BUILD` (version and commit) for the shipped programs.
+//!
+//! `cli/build.rs` and `bench/build.rs` are symbolic links to this file. `cargo package` replaces a
+//! link with a copy.
 
 use std::env;
 use std::path::Path;

@@ -1,0 +1,1 @@
+../broker/core/build.rs

@@ -17,6 +17,7 @@ declare -A start_count=()
 build_flags=()
 # Functions to call, with the exit status, before the work folder goes.
 at_exit=()
+port_claims=()
 
 say() { printf '%s\n' "$*" >&2; }
 # Says what is wrong and ends; said once more below the logs that follow, where one looks first.
@@ -28,7 +29,8 @@ skip() { say "skipped: $*"; exit 77; }
 # Runs apt-get if that may install something: in CI. Others are told what to install.
 apt() {
     [ "${CI:-}" = true ] && command -v apt-get >/dev/null || return 1
-    apt-get -qq -o DPkg::Lock::Timeout=60 "$@" >/dev/null 2>&1
+    # Scripts run side by side, and `apt-get update` does not wait for its lock.
+    flock "${TMPDIR:-/tmp}/highwater-apt.lock" apt-get -qq -o DPkg::Lock::Timeout=60 "$@" >/dev/null 2>&1
 }
 
 # Installs Debian's package $2 unless the command $1 is there.
@@ -88,19 +90,25 @@ build() {
 # Whether somebody listens on port $1 of this machine.
 taken() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-# Sets `base_port`: the first client port. Each node takes six ports, the next node's begin ten higher. Below the ports
-# that systems hand out by themselves, and by chance, so that two runs seldom want the same.
+# Sets `base_port`: the first client port. Each node takes six ports, and the next node's begin ten
+# higher. The range lies between the ports of the Rust tests and the ephemeral ports.
 choose_ports() {
-    local tries node part
+    local tries node part claim
     base_port=${BASE_PORT:-}
     [ -z "$base_port" ] || return 0
     for ((tries = 0; tries < 50; tries++)); do
-        base_port=$((20000 + RANDOM % 300 * 40))
+        base_port=$((22000 + RANDOM % 100 * 100))
         for node in "${nodes[@]}"; do
             for part in 0 1 2 3 4 5; do
                 if taken $(($(client_port "$node") + part)); then continue 3; fi
             done
         done
+        # Another script's ports are free while its nodes are stopped, so each script claims its
+        # range with a link to its own process.
+        claim=${TMPDIR:-/tmp}/highwater-ports-$base_port
+        [ ! -L "$claim" ] || kill -0 "$(readlink "$claim")" 2>/dev/null || rm -f "$claim" 2>/dev/null || continue
+        ln -s $$ "$claim" 2>/dev/null || continue
+        port_claims+=("$claim")
         return 0
     done
     die "no free ports found; set BASE_PORT"
@@ -133,6 +141,7 @@ clean_up() {
         if runs "$node"; then kill -9 "$(cat "$work/node$node.pid")" 2>/dev/null || true; fi
         wait "${waiter[$node]}" 2>/dev/null || true
     done
+    rm -f ${port_claims[@]+"${port_claims[@]}"}
     if [ "$status" -ne 0 ] && [ "$status" -ne 77 ] && [ "$status" -ne 130 ]; then
         for node in "${nodes[@]}"; do
             [ -f "$work/node$node.log" ] || continue

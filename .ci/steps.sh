@@ -4,33 +4,36 @@
 
 export CARGO_TERM_COLOR=never INSTA_UPDATE=no
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
-# Nothing is rebuilt or debugged in CI, and a panic names its line without debug information.
-[ "${CI:-}" != true ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
-# Full optimisation takes minutes, and changes nothing that is checked here.
-export CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=1
+# Nothing is rebuilt in CI, and the incremental cache makes the first build slower.
+[ "${CI:-}" != true ] || export CARGO_INCREMENTAL=0
+# The scripts run the tests' own build, in which assertions are on.
+export PROFILE=${PROFILE:-debug}
 if [ -z "${HIGHWATER_TEST_DATA:-}" ] && [ -d ../shared/data ]; then
     export HIGHWATER_TEST_DATA=$PWD/../shared/data
 fi
 
 quick_tier=(fmt lists scripts clippy lints unit)
 default_tier=(
-    tools fmt lists test slow portable machine upgrade
-    release instructions storeddata objectstorage flights powerloss chaos combined libraries kafka console samples
-    packages archive compose composeflights
-    scripts typescript deny advisories clippy doc cross
+    tools fmt lists build test slow portable machine upgrade
+    samples libraries objectstorage storeddata
+    flights powerloss chaos combined kafka
+    console http packages archive compose composeflights
+    scripts typescript deny advisories patch clippy doc cross instructions
 )
 full_tier=(
     "${default_tier[@]}"
-    asan tutorialbuild tutorial generated fuzzbuild cargoinstall shop quotas http httpclients
+    asan tutorialbuild tutorial generated fuzzbuild cargoinstall crates shop quotas httpclients
     kafkadiff kafkasuites kafkacopy ecosystem schemasuites avro
 )
 
-# Brokers under test leave the processors idle much of the time. Each lane runs its steps in order,
-# in the background and at the lowest priority, so none of them may start a broker or have a
-# deadline. A tier waits for such a step where it lists it; `+STEP` makes a lane wait for one.
-lanes=(
-    '+tools release tutorialbuild asan'
-    '+tools scripts typescript deny advisories +release clippy doc cross'
+# Brokers under test mostly wait, so some steps run in lanes, beside the others. Each lane runs its
+# steps in order. A tier waits for such a step where it lists it; `+STEP` makes a lane wait for one.
+# The first four install tools that the fault runs share, so the tier waits for them before those.
+lanes=('+build samples libraries objectstorage storeddata console http packages archive compose')
+# These lanes run at the lowest priority, so none of their steps may have a deadline.
+idle_lanes=(
+    '+tools scripts typescript deny advisories patch clippy doc'
+    '+tools cross +build instructions tutorialbuild asan'
 )
 
 # With CI_BASE, a step listed here runs only if a changed path starts with one of its prefixes, or
@@ -58,6 +61,7 @@ declare -A paths=(
     [upgrade]="$broker_paths client/ cli/"
     [storeddata]="$broker_paths client/ cli/"
     [objectstorage]="$broker_paths client/ cli/"
+    [patch]='docs/tutorial/ broker/raft/'
     [tutorialbuild]=$tutorial_paths
     [tutorial]=$tutorial_paths
     [compose]='Dockerfile .dockerignore docker-compose .env README.md broker/ client/ cli/'
@@ -66,7 +70,7 @@ declare -A paths=(
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
-# Runs the scripts named, on the binaries of the release step. A skip does not stop the others.
+# Runs the scripts named, on the binaries of the build step. A skip does not stop the others.
 run_scripts() {
     local script status skipped=()
     for script in "$@"; do
@@ -114,9 +118,12 @@ step_lists() {
     ! grep . "$work/stale"
 }
 
-# Clippy and rustdoc share a target directory, so that they never hold the tests' lock.
+# Clippy and rustdoc share a target directory, so that they never hold the tests' lock. They read no
+# object files, so `true` stands in for the compiler of C dependencies.
+use_check_directory() { export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/check CC=true AR=true; }
+
 step_clippy() {
-    CARGO_TARGET_DIR+=/check
+    use_check_directory
     # With what scripts/instructions counts, and the drivers of other brokers.
     cargo clippy --workspace --all-targets --features highwater-broker/instructions,highwater-bench/compare --locked --quiet -- -D warnings
 }
@@ -171,7 +178,7 @@ step_typescript() { scripts/http/clients --lint; }
 
 # The documentation has no warning, and the libraries are compatible with every release.
 step_doc() {
-    CARGO_TARGET_DIR+=/check
+    use_check_directory
     cargo test --quiet --locked --manifest-path scripts/public-api.d/Cargo.toml --target-dir "$CARGO_TARGET_DIR/public-api"
     scripts/public-api
 }
@@ -182,6 +189,14 @@ step_unit() { cargo test --workspace --locked --quiet --no-fail-fast --lib --bin
 
 # Brokers under test wait for one another most of the time: two tests for each processor take half as long.
 test_threads=${RUST_TEST_THREADS:-$((2 * $(getconf _NPROCESSORS_ONLN)))}
+
+# One build for the tests and the scripts. Without --tests, the dependencies would get other
+# features than in `cargo test`, and everything would be compiled twice.
+step_build() {
+    cargo build --workspace --locked --quiet --bins --tests
+    [ "$PROFILE" = debug ] ||
+        cargo build --workspace --locked --quiet --bins --profile "$PROFILE" --features highwater-broker/instructions
+}
 
 # The README's command, with more seeds. The simulators also start at another seed than by default.
 step_test() {
@@ -199,11 +214,12 @@ step_portable() {
     RUST_TEST_THREADS=$test_threads scripts/platforms/portable-tests "$@"
 }
 
-# A type check for macOS and ARM Linux. The whole workspace costs more than Clippy does, so the
-# default tier checks the two crates that call libc.
+# A type check for macOS and ARM Linux. Only the two crates that call libc differ between
+# processors, so the default tier checks those for ARM Linux.
 step_cross() {
+    scripts/platforms/cross-check macos
     [ "$tier" != default ] || set -- --package=highwater-{platform,storage}
-    scripts/platforms/cross-check "$@"
+    scripts/platforms/cross-check "$@" arm-linux
 }
 
 # Runs the tests marked #[ignore = "needs NEED"] for each NEED given, and fails unless all of them ran.
@@ -302,29 +318,10 @@ flights_file() {
     echo "${FLIGHTS_FILE:-$file}"
 }
 
-# Always with the feature of the instructions step, so that nothing is built twice.
-# Optimising the CLI would cost more time than it saves.
-build_release() {
-    cargo build --workspace --release --locked --quiet --features highwater-broker/instructions \
-        --config=profile.release.package.highwater-cli.opt-level=0 "${@/#/--bin=}"
-}
-
-# The binaries for the end-to-end steps.
-step_release() {
-    build_release broker broker-cli bench dev-certs flights instructions
-    ls -l "$CARGO_TARGET_DIR"/release/{broker,broker-cli}
-}
-
-# The hot paths' instructions beside the record in docs/performance/instructions.tsv.
+# The hot paths' instructions beside their record in docs/performance.
 step_instructions() {
-    local status=0
-    if ! have valgrind && [ "${CI:-}" = true ] && have apt-get; then
-        { apt-get update -qq && apt-get install -y -qq --no-install-recommends valgrind; } >/dev/null 2>&1 ||
-            skip 'valgrind cannot be installed from here'
-    fi
-    NO_BUILD=1 scripts/instructions || status=$?
-    [ "$status" -ne 77 ] || skip 'nothing to count with, or nothing to compare with'
-    return "$status"
+    (source scripts/lib.sh && need valgrind valgrind)
+    NO_BUILD=1 scripts/instructions
 }
 
 # The data directories and the backup that the releases wrote.
@@ -334,6 +331,7 @@ step_storeddata() { NO_BUILD=1 scripts/stored-data; }
 step_objectstorage() { NO_BUILD=1 scripts/object-storage/check; }
 
 # The Rust tutorial as a project outside this workspace, with and without its raft patch.
+step_patch() { scripts/tutorial --resolve-only; }
 step_tutorialbuild() { NO_BUILD=1 scripts/tutorial --build-only; }
 step_tutorial() { NO_BUILD=1 scripts/tutorial; }
 
@@ -369,11 +367,8 @@ step_kafka() { run_scripts kafka-clients secured; }
 # The HTTP API beside its own description.
 step_http() { NO_BUILD=1 scripts/http-check; }
 
-# The console's tasks and pages in a real browser. The default tier has the most common tasks.
-step_console() {
-    [ "$tier" != default ] || set -- -k test_login -k test_events -k test_manage -k test_queues
-    NO_BUILD=1 scripts/console-pages "$@"
-}
+# The console's tasks and pages in a real browser.
+step_console() { NO_BUILD=1 scripts/console-pages; }
 
 # The samples in the README and the manual.
 step_samples() { NO_BUILD=1 scripts/samples; }
@@ -381,12 +376,14 @@ step_samples() { NO_BUILD=1 scripts/samples; }
 # What operators install: alert rules and dashboards, packages, the Helm chart.
 step_packages() { run_scripts monitoring packages chart; }
 
-# The quick start outside the checkout: from the release archive, and after `cargo install`.
+# The quick start outside the checkout: from the release archive, after `cargo install`, and from
+# the output of `cargo package`.
 step_archive() {
     NO_BUILD=1 scripts/dist/build
     scripts/dist/check archive
 }
 step_cargoinstall() { CARGO_TARGET_DIR=$CARGO_TARGET_DIR/install PROFILE=quick scripts/dist/check cargo; }
+step_crates() { scripts/dist/check crates; }
 
 # Three processes with the Compose files' environment, and what a user does next. Needs no Docker.
 step_compose() { NO_BUILD=1 scripts/compose-check; }
@@ -409,10 +406,7 @@ step_generated() { cargo run --quiet --locked --manifest-path proto/generate/Car
 # The fuzz targets are outside the workspace, so no other step compiles them.
 step_fuzzbuild() { cargo check --quiet --manifest-path fuzz/Cargo.toml; }
 
-step_shop() {
-    build_release shop-{orders,payments,inventory,notifications,check}
-    run_scripts shop
-}
+step_shop() { run_scripts shop; }
 step_quotas() { run_scripts quotas; }
 step_httpclients() { run_scripts http/clients; }
 

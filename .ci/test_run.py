@@ -9,15 +9,17 @@ from pathlib import Path
 
 STEPS = """
 quick_tier=(first lists)
-default_tier=(first build use)
+default_tier=(first build use lint)
 full_tier=("${default_tier[@]}" outside)
 lanes=('+first build')
+idle_lanes=('+build lint')
 common_paths=.ci/
 declare -A paths=([use]=src/)
 step_first() { touch "$work/first"; }
 step_lists() { [ -z "$(stale_lists | tee /dev/stderr)" ]; }
 step_build() { cp "$work/first" "$work/built"; }
 step_use() { [ -e "$work/built" ]; }
+step_lint() { [ -e "$work/built" ] && [ "$(nice)" -eq 19 ]; }
 step_outside() { skip 'not installed'; }
 """
 
@@ -44,12 +46,17 @@ class RunTest(unittest.TestCase):
 
     def test_tiers_run_their_steps_and_wait_for_the_lanes(self):
         self.assertIn("2 passed, 0 failed, 0 skipped", self.shell(".ci/run --quick"))
-        self.assertIn("3 passed, 0 failed, 0 skipped", self.shell(".ci/run"))
-        self.assertIn("3 passed, 0 failed, 1 skipped", self.shell(".ci/run --full"))
+        self.assertIn("4 passed, 0 failed, 0 skipped", self.shell(".ci/run"))
+        self.assertIn("4 passed, 0 failed, 1 skipped", self.shell(".ci/run --full"))
+
+    def test_only_the_full_tier_uses_the_release_profile(self):
+        self.define("export PROFILE=debug; step_use() { printenv PROFILE; }")
+        self.assertIn("=== use\ndebug\n", self.shell(".ci/run"))
+        self.assertIn("=== use\nrelease\n", self.shell(".ci/run --full"))
 
     def test_step_stops_at_its_first_error_and_the_run_continues(self):
         self.define("step_first() { false | cat; true; }; step_build() { false; true; }; step_use() { :; }")
-        self.assertIn("1 passed, 2 failed", self.shell(".ci/run", 1))
+        self.assertIn("1 passed, 3 failed", self.shell(".ci/run", 1))
 
     def test_step_of_a_lane_that_exited_fails(self):
         self.define("renice() { exit; }; step_use() { :; }")

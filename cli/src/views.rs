@@ -1,22 +1,21 @@
 //! The JSON views that `-o json` and `-o yaml` print.
 //!
 //! Scripts depend on these keys and types, so keys may be added but never changed or removed.
-//! Snapshot tests check them. The views are separate from the client's types, which may change.
+//! Snapshot tests check them. The views that the HTTP API has too are in
+//! `highwater_client::views`; these modules fill them from the client's types.
 
 mod access;
 mod blocking;
 mod group;
 mod queue;
-mod schedule;
 mod schema;
 mod service;
 mod transaction;
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
+use highwater_client::views::record::{HeaderView, Text};
+use highwater_client::views::topic::TopicSummaryView;
 use highwater_client::{
     Ack, ClusterHealth, ClusterInfo, Event, Header, NodeDescription, PartitionDescription,
     PlannedMove, QuarantinedReplica, RebalancePlan, TopicDescription, TopicListing, TopicOption,
@@ -27,48 +26,19 @@ use serde_json::value::RawValue;
 
 use crate::output::Format;
 
-pub(crate) use access::{
-    AuthView, ClientQuotaView, ExplanationView, KeyView, NewKeyView, QuotaView, UserView,
-};
+pub(crate) use access::{AuthView, ClientQuotaView, ExplanationView, QuotaView, credentials, user};
 pub(crate) use blocking::BlockingView;
 pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
 pub(crate) use queue::{
-    BrowsedView, CountsView, LetterView, MessageView, QueueDescriptionView, QueueListView,
-    QueuePartitionView, QueueView, RedriveView, SeekView, SelectionView, StuckView,
+    AgedView, MessageView, QueueDescriptionView, QueueListView, QueuePartitionView, QueueView,
+    RedriveView, SeekView, browsed_message, dead_letter, preview_cell, stuck_message,
 };
-pub(crate) use schedule::{ScheduleDetailView, ScheduleView};
 pub(crate) use schema::{
     RegisteredView, SchemaCheckView, SchemaDeletionView, SchemaImportView, SchemaSetting,
     SchemaSettingView, SchemaVersionView, SchemaView, SubjectView,
 };
-pub(crate) use service::{ChangeView, InstanceView, ResponseView, ServiceView};
-pub(crate) use transaction::{AbortView, TransactionListView, TransactionView};
-
-/// A key, a value or a header's value: text where it is UTF-8, else `{"base64": ...}`.
-#[derive(Debug, Serialize)]
-#[serde(untagged)]
-pub(crate) enum Text {
-    Utf8(String),
-    Binary { base64: String },
-}
-
-impl std::fmt::Display for Text {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Utf8(text) => formatter.write_str(text),
-            Self::Binary { base64 } => write!(formatter, "base64:{base64}"),
-        }
-    }
-}
-
-impl From<&Bytes> for Text {
-    fn from(bytes: &Bytes) -> Self {
-        match std::str::from_utf8(bytes) {
-            Ok(text) => Self::Utf8(text.to_owned()),
-            Err(_) => Self::Binary { base64: STANDARD.encode(bytes) },
-        }
-    }
-}
+pub(crate) use service::{ChangeView, ResponseView, ServiceView, instance};
+pub(crate) use transaction::transaction;
 
 /// One record, as `consume` prints it.
 #[derive(Debug, Serialize)]
@@ -77,8 +47,8 @@ pub(crate) struct RecordView<'a> {
     partition: u32,
     offset: i64,
     timestamp_ms: i64,
-    key: Option<Content>,
-    value: Option<Content>,
+    key: Option<Content<'a>>,
+    value: Option<Content<'a>>,
     headers: Vec<HeaderView<'a>>,
     /// Present if the key was decoded.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,20 +69,20 @@ pub(crate) struct Decoded {
 /// A record's key or value. Decoded data keeps the order of its fields.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-enum Content {
-    Text(Text),
+pub(crate) enum Content<'a> {
+    Text(Text<'a>),
     Json(Box<RawValue>),
     Yaml(serde_yaml_ng::Value),
 }
 
-impl Content {
-    fn decoded(json: &str, format: Format) -> Self {
+impl Content<'_> {
+    pub(crate) fn decoded(json: &str, format: Format) -> Self {
         let nested = match format {
             Format::Yaml => serde_json::from_str(json).map(Self::Yaml),
             _ => RawValue::from_string(json.to_owned()).map(Self::Json),
         };
         // The YAML library rejects some JSON, such as very deep nesting.
-        nested.unwrap_or_else(|_| Self::Text(Text::Utf8(json.to_owned())))
+        nested.unwrap_or_else(|_| Self::Text(Text::Utf8(json.to_owned().into())))
     }
 }
 
@@ -132,16 +102,8 @@ impl RecordView<'_> {
     }
 }
 
-#[derive(Debug, Serialize)]
-pub(crate) struct HeaderView<'a> {
-    key: &'a str,
-    value: Option<Text>,
-}
-
-impl<'a> From<&'a Header> for HeaderView<'a> {
-    fn from(header: &'a Header) -> Self {
-        Self { key: &header.key, value: header.value.as_ref().map(Text::from) }
-    }
+fn headers(headers: &[Header]) -> Vec<HeaderView<'_>> {
+    headers.iter().map(|header| HeaderView::new(&header.key, header.value.as_ref())).collect()
 }
 
 impl<'a> From<&'a Event> for RecordView<'a> {
@@ -153,7 +115,7 @@ impl<'a> From<&'a Event> for RecordView<'a> {
             timestamp_ms: event.timestamp_ms,
             key: event.key.as_ref().map(|key| Content::Text(key.into())),
             value: event.value.as_ref().map(|value| Content::Text(value.into())),
-            headers: event.headers.iter().map(Into::into).collect(),
+            headers: headers(&event.headers),
             key_schema_id: None,
             value_schema_id: None,
         }
@@ -271,11 +233,8 @@ impl From<TopicDescription> for TopicView {
 /// One line of `topic list`.
 #[derive(Debug, Serialize)]
 pub(crate) struct TopicListView {
-    pub(crate) name: String,
-    pub(crate) id: String,
-    pub(crate) partitions: u32,
-    pub(crate) replication_factor: u32,
-    pub(crate) config: BTreeMap<String, String>,
+    #[serde(flatten)]
+    pub(crate) topic: TopicSummaryView,
     /// The size of one replica of each partition. Null if a leader did not respond.
     pub(crate) size_bytes: Option<u64>,
     /// The size of a tiered topic in the object store. Null if a leader did not respond.
@@ -289,16 +248,8 @@ pub(crate) struct TopicListView {
 impl From<TopicListing> for TopicListView {
     fn from(topic: TopicListing) -> Self {
         let TopicListing { name, id, partitions, replication_factor, config } = topic;
-        Self {
-            name,
-            id,
-            partitions,
-            replication_factor,
-            config,
-            size_bytes: None,
-            remote_bytes: None,
-            mirror: None,
-        }
+        let topic = TopicSummaryView { name, id, partitions, replication_factor, config };
+        Self { topic, size_bytes: None, remote_bytes: None, mirror: None }
     }
 }
 

@@ -151,7 +151,7 @@ pub use highwater_proto::deletion::Deletion;
 pub use highwater_proto::isolation::Isolation;
 /// Shared with `broker-cli`, which does not depend on `highwater-proto`.
 #[doc(hidden)]
-pub use highwater_proto::{bounded, duration, escape, pem, quantity, timestamp, typed};
+pub use highwater_proto::{bounded, duration, escape, pem, quantity, timestamp, typed, views};
 pub use operate::{
     Copies, FeatureLevelChange, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy,
 };

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use highwater_proto::batch::BatchView;
 use highwater_proto::v1;
 use highwater_proto::v1::new_schedule::Time;
+use highwater_proto::views::schedule::{ScheduleDetailView, ScheduleView, ScheduledEventView};
 use prost::Message;
 use tonic::Code;
 
@@ -220,6 +221,20 @@ impl Schedule {
     /// Returns the event's value as JSON, if [`Admin::get_schedule`] found a schema for it.
     pub fn decoded_value(&self) -> Option<&str> {
         self.decoded_value.as_deref()
+    }
+
+    /// Returns the JSON view that `broker-cli` lists.
+    #[doc(hidden)]
+    pub fn view(&self) -> ScheduleView {
+        ScheduleView::new(&self.wire, self.recurring.as_deref().cloned())
+    }
+
+    /// Returns the JSON view with the event, whose decoded value `embed` converts.
+    #[doc(hidden)]
+    pub fn detail_view<J>(&self, embed: impl FnOnce(&str) -> J) -> ScheduleDetailView<'_, J> {
+        let record = self.wire.record.as_ref();
+        let event = |record| ScheduledEventView::new(record, self.decoded_value().map(embed));
+        ScheduleDetailView { schedule: self.view(), event: record.map(event) }
     }
 
     /// Cancels the schedule, like [`Admin::cancel_schedule`].

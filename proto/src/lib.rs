@@ -1,8 +1,8 @@
 //! Highwater's wire formats: the protobuf messages and services, the record batch codec (Kafka's
 //! format, magic 2) and the partitioner.
 //!
-//! Also contains input parsers that the broker and the client share. This crate opens no sockets or
-//! files, and holds no broker or client state.
+//! Also contains the input parsers and JSON views that the broker and its clients share. This crate
+//! opens no sockets or files, and holds no broker or client state.
 
 pub mod admin_socket;
 pub mod batch;
@@ -39,6 +39,7 @@ pub mod stall;
 pub mod timestamp;
 pub mod transaction;
 pub mod typed;
+pub mod views;
 
 #[cfg(feature = "transport")]
 pub use highwater_transport::{grpc, tasks};

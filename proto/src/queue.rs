@@ -1,9 +1,88 @@
-//! Limits and names of work queues that the broker and its clients share.
+//! Limits, counts and names of work queues that the broker and its clients share.
 
-use crate::v1::{QueueCounts, QueueMessageState, QueueOutcomes, QueuePartitionState};
+use crate::v1::{self, QueueMessageState, QueueOutcomes, QueuePartitionState};
 
 /// The most receipts in one request, and the most messages in one response.
 pub const RECEIPTS_MAX: usize = 10_000;
+
+/// Numbers of messages. The first seven and `filtered` add up to the offsets between the queue's
+/// start and the high watermark.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueCounts {
+    /// Waiting for a worker.
+    pub ready: u64,
+    /// Locked by a worker.
+    pub in_flight: u64,
+    /// Waiting for the end of a backoff.
+    pub delayed: u64,
+    /// Being copied to the dead-letter topic.
+    pub dead_lettering: u64,
+    /// Failed, and kept until an operator retries or skips them.
+    pub stuck: u64,
+    /// Finished, including dead letters, dropped and purged messages, and offsets without an event.
+    pub acknowledged: u64,
+    /// Deleted by retention before they were finished.
+    pub expired: u64,
+    /// Copied to the dead-letter topic so far.
+    pub dead_lettered: u64,
+    /// Discarded by `on_failure=drop` so far.
+    pub dropped: u64,
+    /// Purged so far.
+    pub purged: u64,
+    /// Those of `acknowledged` that have an event, and were not dead-lettered, dropped or purged.
+    pub succeeded: u64,
+    /// Events that do not match the queue's filter.
+    pub filtered: u64,
+    /// Those of `ready` that the broker has not examined yet, and that may not be messages.
+    pub unexamined: u64,
+}
+
+impl QueueCounts {
+    /// Returns the number of messages that are neither acknowledged nor expired.
+    pub fn unfinished(&self) -> u64 {
+        self.ready + self.in_flight + self.delayed + self.dead_lettering + self.stuck
+    }
+
+    #[doc(hidden)]
+    pub fn from_wire(wire: v1::QueueCounts, outcomes: Option<v1::QueueOutcomes>) -> Self {
+        let outcomes = outcomes.unwrap_or_else(|| estimate_outcomes(&wire));
+        Self {
+            ready: wire.ready,
+            in_flight: wire.in_flight,
+            delayed: wire.delayed,
+            dead_lettering: wire.dead_lettering,
+            stuck: wire.stuck,
+            acknowledged: wire.acknowledged,
+            expired: wire.expired,
+            dead_lettered: wire.dead_lettered,
+            dropped: wire.dropped,
+            purged: outcomes.purged,
+            succeeded: outcomes.succeeded,
+            filtered: outcomes.filtered,
+            unexamined: outcomes.unexamined,
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            ready: self.ready + other.ready,
+            in_flight: self.in_flight + other.in_flight,
+            delayed: self.delayed + other.delayed,
+            dead_lettering: self.dead_lettering + other.dead_lettering,
+            stuck: self.stuck + other.stuck,
+            acknowledged: self.acknowledged + other.acknowledged,
+            expired: self.expired + other.expired,
+            dead_lettered: self.dead_lettered + other.dead_lettered,
+            dropped: self.dropped + other.dropped,
+            purged: self.purged + other.purged,
+            succeeded: self.succeeded + other.succeeded,
+            filtered: self.filtered + other.filtered,
+            unexamined: self.unexamined + other.unexamined,
+        }
+    }
+}
 
 /// Returns the dead-letter topic of a queue whose settings name none.
 pub fn default_dead_letter_topic(queue: &str) -> String {
@@ -43,7 +122,7 @@ pub fn message_state_name(state: QueueMessageState) -> &'static str {
 
 /// Derives a queue's outcomes from the counts of a broker before version 0.4.0. A message that
 /// succeeded after a redrive then still counts as failed.
-pub fn estimate_outcomes(counts: &QueueCounts) -> QueueOutcomes {
+pub fn estimate_outcomes(counts: &v1::QueueCounts) -> QueueOutcomes {
     let failed = counts.dead_lettered.saturating_add(counts.dropped);
     QueueOutcomes {
         succeeded: counts.acknowledged.saturating_sub(failed),

@@ -2,6 +2,7 @@
 //!
 //! The only secret that they print is a newly created API key.
 
+use highwater_client::views::access::{CreatedKeyView, KeySummaryView, UserView};
 use highwater_client::{self as client, escape};
 
 use super::{Session, acl, missing};
@@ -10,7 +11,7 @@ use crate::args::{Auth, Key, RightArgs, User};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, table};
 use crate::position::Timestamp;
-use crate::views::{AuthView, ExplanationView, KeyView, NewKeyView, UserView};
+use crate::views::{self, AuthView, ExplanationView};
 
 pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
@@ -84,7 +85,7 @@ pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), 
                 let row = |user: &UserView| {
                     let rights = user.rights.iter().chain(&user.other_rights);
                     let rights: Vec<String> = rights.cloned().collect();
-                    vec![user.name.clone(), user.credentials(), rights.join(", ")]
+                    vec![user.name.clone(), views::credentials(user), rights.join(", ")]
                 };
                 table(&["user", "credentials", "permissions"], users.iter().map(row))
             })
@@ -98,7 +99,7 @@ pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), 
                 format!(
                     "{} ({})\npermissions:\n{rights}{}",
                     user.name,
-                    user.credentials(),
+                    views::credentials(user),
                     keys(&user.keys)
                 )
             })
@@ -134,7 +135,7 @@ async fn run_key(session: &Session, admin: &client::Admin, subcommand: Key) -> R
         Key::Add { name, expires, out } => {
             let new =
                 session.with_timeout("creating a key", admin.create_key(&name, expires)).await?;
-            let view = NewKeyView { id: new.id, key: new.key };
+            let view = CreatedKeyView { id: new.id, key: new.key };
             output::show(session.format(out), &view, |view| format!("{}\n", view.key))
         }
         Key::List { name, out } => {
@@ -149,7 +150,7 @@ async fn run_key(session: &Session, admin: &client::Admin, subcommand: Key) -> R
 
 async fn users(session: &Session, admin: &client::Admin) -> Result<Vec<UserView>, Failure> {
     let users = session.with_timeout("listing users", admin.users()).await?;
-    Ok(users.into_iter().map(UserView::from).collect())
+    Ok(users.into_iter().map(views::user).collect())
 }
 
 async fn find_user(
@@ -164,8 +165,8 @@ async fn find_user(
     })
 }
 
-fn keys(keys: &[KeyView]) -> String {
-    let row = |key: &KeyView| {
+fn keys(keys: &[KeySummaryView]) -> String {
+    let row = |key: &KeySummaryView| {
         let expires =
             key.expires_at_ms.map_or_else(|| "never".to_owned(), |at| Timestamp(at).to_string());
         vec![key.id.clone(), Timestamp(key.created_at_ms).to_string(), expires]

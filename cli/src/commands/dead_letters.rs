@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_client::dead_letters::{Letter, LetterStep, Letters};
+use highwater_client::views::queue::{ChangedCountView, DeadLetterView};
 use highwater_client::{Admin, AdminError, reason};
 
 use super::{Session, report};
 use crate::args::LetterArgs;
 use crate::failure::Failure;
 use crate::output::{self, confirm, notice, or_dash};
-use crate::views::{LetterView, RedriveView, SelectionView};
+use crate::views::{self, RedriveView};
 
 /// The longest that a change waits for a warning about it.
 const WARNING_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -55,7 +56,7 @@ pub(super) async fn list(
     })
     .await?;
     warn(&total);
-    let row = |(it, view): (&Letter, &LetterView)| {
+    let row = |(it, view): (&Letter, &DeadLetterView)| {
         let original = it.original.as_ref();
         [
             format!("{}:{}", it.partition, it.offset),
@@ -65,10 +66,10 @@ pub(super) async fn list(
             or_dash(it.key.as_deref().map(String::from_utf8_lossy)),
             it.attempts.to_string(),
             it.reason.clone(),
-            view.value.cell(),
+            views::preview_cell(&view.preview),
         ]
     };
-    let views: Vec<_> = total.letters.iter().cloned().map(LetterView::from).collect();
+    let views: Vec<_> = total.letters.iter().cloned().map(views::dead_letter).collect();
     output::show(session.format(args.out), &views, |_| {
         let headings = ["letter", "original", "key", "attempts", "reason", "value"];
         output::table(&headings, total.letters.iter().zip(&views).map(row))
@@ -161,7 +162,7 @@ pub(super) async fn dismiss(
     report(
         session,
         args.out,
-        &SelectionView { count },
+        &ChangedCountView { count },
         &format!("dismissed {count} dead letter(s)"),
     )
 }

@@ -9,6 +9,7 @@ use std::num::NonZeroUsize;
 use highwater_client::dead_letters::Letters;
 use highwater_client::inspection::Change;
 use highwater_client::queue::{Browse, MessageFilter, MessageSelection, NewQueue, Queue};
+use highwater_client::views::queue::ChangedCountView;
 use highwater_client::{Admin, Code, reason};
 
 use super::losses::confirm_loss;
@@ -18,10 +19,7 @@ use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, confirm, notice};
 use crate::position::Position;
-use crate::views::{
-    BlockingView, BrowsedView, QueueDescriptionView, QueueListView, QueueView, SeekView,
-    SelectionView, StuckView,
-};
+use crate::views::{self, BlockingView, QueueDescriptionView, QueueListView, QueueView, SeekView};
 
 /// The feature level from which a cluster has queues.
 const FEATURE_LEVEL: u32 = 6;
@@ -84,7 +82,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let retried = admin.retry_messages(&messages.name, selection(&messages));
             let count = session.with_timeout("retrying messages", retried).await?;
             let summary = format!("{count} message(s) are ready again");
-            report(session, messages.out, &SelectionView { count }, &summary)
+            report(session, messages.out, &ChangedCountView { count }, &summary)
         }
         Command::Skip(messages) => {
             if messages.all {
@@ -95,7 +93,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let skipped = admin.skip_messages(&messages.name, selection(&messages));
             let count = session.with_timeout("skipping messages", skipped).await?;
             let summary = format!("skipped {count} message(s)");
-            report(session, messages.out, &SelectionView { count }, &summary)
+            report(session, messages.out, &ChangedCountView { count }, &summary)
         }
         Command::DeadLetters { name, letters } => {
             dead_letters::list(session, Letters::of_queue(name), &letters).await
@@ -186,7 +184,7 @@ async fn browse(
         let page = admin.browse_queue(selection.page_size(size));
         let page = session.with_timeout("listing messages", page).await?;
         let (messages, now_ms) = (page.messages.into_iter(), env::wall_ms());
-        listed.extend(messages.map(|(it, value)| BrowsedView::new(it, value.as_ref(), now_ms)));
+        listed.extend(messages.map(|(it, value)| views::browsed_message(it, value, now_ms)));
         next = page.next;
     }
     output::show(session.format(out), &listed, |listed| tables::browsed(listed))?;
@@ -224,14 +222,14 @@ async fn purge(
     let plan = session.with_timeout(&context, admin.plan_purge(name)).await?;
     let planned = output::count(plan.count, "message");
     if is_dry_run {
-        let view = SelectionView { count: plan.count };
+        let view = ChangedCountView { count: plan.count };
         return report(session, out, &view, &format!("would purge {planned}"));
     }
     confirm(session.yes, &format!("discards {planned} of queue '{name}'"))?;
     let purged = session.with_timeout(&context, admin.purge_queue(&plan)).await;
     let count = purged.map_err(|it| it.and_hint("some partitions may have been purged"))?;
     let summary = format!("purged {}", output::count(count, "message"));
-    report(session, out, &SelectionView { count }, &summary)
+    report(session, out, &ChangedCountView { count }, &summary)
 }
 
 fn selection(messages: &MessageArgs) -> MessageSelection {
@@ -256,7 +254,8 @@ async fn stuck(
     while let Some(filter) = next.filter(|_| listed.len() < count) {
         let page = session.with_timeout("listing messages", admin.unfinished_messages(filter));
         let (page, now_ms) = (page.await?, env::wall_ms());
-        listed.extend(page.messages.into_iter().map(|message| StuckView::new(message, now_ms)));
+        listed
+            .extend(page.messages.into_iter().map(|message| views::stuck_message(message, now_ms)));
         missing.extend(page.missing_partitions);
         next = page.next;
     }

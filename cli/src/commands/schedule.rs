@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::num::NonZeroUsize;
 
 use futures::stream::{self, StreamExt};
+use highwater_client::views::record::Text;
+use highwater_client::views::schedule::ScheduleView;
 use highwater_client::{Admin, Record, ScheduleFilter, ScheduleState, escape, reason};
 
 use super::Session;
@@ -11,7 +13,7 @@ use crate::args::Schedule;
 use crate::failure::Failure;
 use crate::output::{self, Format, notice, or_dash, table};
 use crate::position::Timestamp;
-use crate::views::{ScheduleDetailView, ScheduleView, Text};
+use crate::views::Content;
 
 /// The largest page that brokers return.
 pub(super) const PAGE_SCHEDULES: u32 = 1_000;
@@ -29,7 +31,7 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
             let count = count.map_or(usize::MAX, NonZeroUsize::get);
             let listed = if recurring {
                 let all = list_recurring(session, &admin, filter).await?;
-                let mut listed: Vec<_> = all.values().map(ScheduleView::from).collect();
+                let mut listed: Vec<_> = all.values().map(|schedule| schedule.view()).collect();
                 listed.sort_by_key(|it| it.at_ms);
                 listed.truncate(count);
                 listed
@@ -48,7 +50,7 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
                     found.topic()
                 ));
             }
-            let view = ScheduleDetailView::new(&found, record.as_ref(), format);
+            let view = found.detail_view(|json| Content::decoded(json, format));
             output::show(format, &view, |view| {
                 let event = record.as_ref().map(|it| event_lines(it, found.decoded_value()));
                 list_table(std::slice::from_ref(&view.schedule))
@@ -79,7 +81,7 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
             let cancelled = session.with_timeout("cancelling the schedule", cancelled).await?;
             match session.format(out) {
                 Format::Table => notice(&format!("cancelled schedule '{id}'")),
-                format => output::show(format, &ScheduleView::from(&cancelled), |_| String::new())?,
+                format => output::show(format, &cancelled.view(), |_| String::new())?,
             }
             Ok(())
         }
@@ -99,7 +101,7 @@ async fn list(
     let mut recurring_ids = HashSet::new();
     while let Some(filter) = next.filter(|_| listed.len() < count) {
         let page = session.with_timeout("listing schedules", admin.list_schedules(filter)).await?;
-        let views = page.schedules.iter().map(ScheduleView::from);
+        let views = page.schedules.iter().map(|schedule| schedule.view());
         listed.extend(
             views.filter(|it| it.recurring.is_none() || recurring_ids.insert(it.id.clone())),
         );
@@ -142,11 +144,9 @@ async fn cancel_all(
         let mut results = requests.buffered(CONCURRENT_CANCELLATIONS);
         while let Some((schedule, result)) = results.next().await {
             match result {
-                Ok(()) => cancelled.push(ScheduleView {
-                    state,
-                    recurring: None,
-                    ..ScheduleView::from(schedule)
-                }),
+                Ok(()) => {
+                    cancelled.push(ScheduleView { state, recurring: None, ..schedule.view() })
+                }
                 Err(failure) if failure.has_reason(reason::UNKNOWN_SCHEDULE) => {}
                 Err(failure) if failure.has_reason(reason::TOO_LATE) => {
                     notice(&format!("too late: schedule '{}'", schedule.id()));

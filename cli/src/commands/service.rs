@@ -4,13 +4,14 @@ mod ask;
 
 use std::collections::BTreeMap;
 
+use highwater_client::views::service::InstanceView;
 use highwater_client::{Instance, escape};
 
 use super::Session;
 use crate::args::{OutputArgs, Service};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, human_duration_ms, or_dash, table};
-use crate::views::{ChangeView, InstanceView, ServiceView};
+use crate::views::{self, ChangeView, ServiceView};
 
 pub(crate) async fn run(session: &Session, subcommand: Service) -> Result<(), Failure> {
     match subcommand {
@@ -39,7 +40,7 @@ async fn list_instances(
 ) -> Result<Vec<InstanceView>, Failure> {
     let registry = session.connect().await?.registry();
     let instances = session.with_timeout("listing services", registry.list(service)).await?;
-    Ok(instances.iter().map(Into::into).collect())
+    Ok(instances.iter().map(views::instance).collect())
 }
 
 async fn watch(
@@ -79,7 +80,8 @@ fn changes(known: &mut BTreeMap<String, Instance>, list: &[Instance]) -> Vec<Cha
     let current: BTreeMap<String, Instance> =
         list.iter().map(|instance| (instance.id.clone(), instance.clone())).collect();
     let before = std::mem::replace(known, current);
-    let view = |change, instance: &Instance| ChangeView { change, instance: instance.into() };
+    let view =
+        |change, instance: &Instance| ChangeView { change, instance: views::instance(instance) };
     let removed = before.values().filter(|instance| !known.contains_key(&instance.id));
     let mut changes: Vec<_> = removed.map(|instance| view("down", instance)).collect();
     for instance in known.values() {

@@ -34,7 +34,7 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             let mut topics: Vec<TopicListView> = topics.into_iter().map(Into::into).collect();
             let mut mirrors =
                 session.with_timeout("listing topics", admin.read_only_topics()).await?;
-            topics.iter_mut().for_each(|it| it.mirror = mirrors.remove(&it.name));
+            topics.iter_mut().for_each(|it| it.mirror = mirrors.remove(&it.topic.name));
             if tokio::time::timeout(session.timeout, add_sizes(&admin, &mut topics)).await.is_err()
             {
                 notice("warning: some sizes are unknown; try a longer --timeout");
@@ -174,12 +174,12 @@ fn report_adjusted_settings(
 /// Looks up the topics' sizes. A size stays unknown unless every partition's leader responds.
 async fn add_sizes(admin: &Admin, topics: &mut [TopicListView]) {
     let add_size = async |listed: &mut TopicListView| {
-        if let Ok(topic) = admin.get_topic(&listed.name).await {
+        if let Ok(topic) = admin.get_topic(&listed.topic.name).await {
             let sizes = topic.partitions.iter().map(|it| it.offsets().map(|_| it.size_bytes));
             listed.size_bytes = sizes.sum();
         }
-        if is_tiered(&listed.config) {
-            let status = admin.remote_status(Some(&listed.name)).await.ok();
+        if is_tiered(&listed.topic.config) {
+            let status = admin.remote_status(Some(&listed.topic.name)).await.ok();
             listed.remote_bytes =
                 Some(status.and_then(|it| it.partitions.iter().map(|it| it.remote_bytes).sum()));
         }
@@ -190,12 +190,13 @@ async fn add_sizes(admin: &Admin, topics: &mut [TopicListView]) {
 fn topic_table(topics: &[TopicListView]) -> String {
     table(
         &["name", "partitions", "replicas", "size", "configured"],
-        topics.iter().map(|topic| {
-            let mirror = topic.mirror.iter().map(|mirror| format!("read-only (mirror {mirror})"));
+        topics.iter().map(|listed| {
+            let topic = &listed.topic;
+            let mirror = listed.mirror.iter().map(|mirror| format!("read-only (mirror {mirror})"));
             let config = topic.config.iter().map(|(key, value)| format!("{key}={value}"));
             let config: Vec<String> = mirror.chain(config).collect();
-            let mut size = or_unknown(topic.size_bytes.map(human_bytes));
-            if let Some(remote) = topic.remote_bytes {
+            let mut size = or_unknown(listed.size_bytes.map(human_bytes));
+            if let Some(remote) = listed.remote_bytes {
                 size += &format!(" ({} remote)", or_unknown(remote.map(human_bytes)));
             }
             [

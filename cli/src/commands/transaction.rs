@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
+use highwater_client::views::transaction::{
+    AbortOutcomeView, TransactionSummaryView, TransactionView,
+};
 use highwater_client::{
     Admin, TransactionDescription, TransactionFilter, TransactionState, escape,
 };
@@ -12,7 +15,7 @@ use crate::args::{Transaction, TransactionFilterArgs};
 use crate::failure::Failure;
 use crate::output::{self, Format, confirm, human_duration_ms, notice, or_dash, table};
 use crate::position::Timestamp;
-use crate::views::{AbortView, TransactionListView, TransactionView};
+use crate::views;
 
 pub(crate) async fn run(session: &Session, subcommand: Transaction) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
@@ -23,7 +26,7 @@ pub(crate) async fn run(session: &Session, subcommand: Transaction) -> Result<()
             output::show(session.format(out), &listed, |listed| list_table(listed))
         }
         Transaction::Describe { name, out } => {
-            let view = TransactionView::from(describe(session, &admin, &name).await?);
+            let view = views::transaction(describe(session, &admin, &name).await?);
             output::show(session.format(out), &view, description)
         }
         Transaction::Abort { name, out } => {
@@ -35,7 +38,9 @@ pub(crate) async fn run(session: &Session, subcommand: Transaction) -> Result<()
                 Format::Table => {
                     notice(&format!("nothing was aborted: {}", why_not_aborted(&name, state)))
                 }
-                format => output::show(format, &AbortView { name, aborted }, |_| String::new())?,
+                format => {
+                    output::show(format, &AbortOutcomeView { name, aborted }, |_| String::new())?
+                }
             }
             Ok(())
         }
@@ -58,12 +63,13 @@ async fn list(
     admin: &Admin,
     filter: TransactionFilter,
     count: usize,
-) -> Result<Vec<TransactionListView>, Failure> {
+) -> Result<Vec<TransactionSummaryView>, Failure> {
     let (mut listed, mut next) = (Vec::new(), Some(filter));
     while let Some(filter) = next.filter(|_| listed.len() < count) {
         let page = admin.list_transactions(filter);
         let page = session.with_timeout("listing transactions", page).await?;
-        listed.extend(page.transactions.into_iter().map(TransactionListView::from));
+        listed
+            .extend(page.transactions.into_iter().map(views::transaction).map(|view| view.summary));
         next = page.next;
     }
     listed.truncate(count);
@@ -86,7 +92,7 @@ async fn abort(
     transaction: TransactionDescription,
 ) -> Result<bool, Failure> {
     let is_ongoing = transaction.state == TransactionState::Ongoing;
-    let summary = TransactionListView::from(transaction);
+    let summary = views::transaction(transaction).summary;
     let name = &summary.name;
     let Some(started_at_ms) = summary.started_at_ms.filter(|_| is_ongoing) else {
         return Ok(false);
@@ -119,8 +125,8 @@ fn why_not_aborted(name: &str, state: TransactionState) -> String {
     )
 }
 
-fn list_table(transactions: &[TransactionListView]) -> String {
-    let row = |transaction: &TransactionListView| {
+fn list_table(transactions: &[TransactionSummaryView]) -> String {
+    let row = |transaction: &TransactionSummaryView| {
         [
             transaction.name.clone(),
             transaction.state.to_owned(),

@@ -1,5 +1,6 @@
 //! The JSON views of `auth`, `user` and `quota`.
 
+use highwater_client::views::access::{KeySummaryView, UserView};
 use highwater_client::{ApiKey, Auth, Explanation, Quota, User};
 use serde::Serialize;
 
@@ -41,26 +42,30 @@ impl From<Explanation> for ExplanationView {
     }
 }
 
-#[derive(Debug, Serialize)]
-pub(crate) struct UserView {
-    pub(crate) name: String,
-    pub(crate) has_password: bool,
-    pub(crate) keys: Vec<KeyView>,
-    pub(crate) rights: Vec<String>,
-    pub(crate) other_rights: Vec<String>,
+pub(crate) fn user(user: User) -> UserView {
+    let key = |ApiKey { id, created_at_ms, expires_at_ms, .. }| KeySummaryView {
+        id,
+        created_at_ms,
+        expires_at_ms,
+    };
+    UserView {
+        name: user.name,
+        has_password: user.has_password,
+        keys: user.keys.into_iter().map(key).collect(),
+        rights: user.rights.iter().map(ToString::to_string).collect(),
+        other_rights: user.other_rights,
+    }
 }
 
-impl UserView {
-    /// Describes the credentials that the user can authenticate with.
-    pub(crate) fn credentials(&self) -> String {
-        match (self.has_password, self.keys.len()) {
-            (false, 0) => "none stored".to_owned(),
-            (true, 0) => "a password".to_owned(),
-            (false, 1) => "an API key".to_owned(),
-            (false, keys) => format!("{keys} API keys"),
-            (true, 1) => "a password, an API key".to_owned(),
-            (true, keys) => format!("a password, {keys} API keys"),
-        }
+/// Describes the credentials that the user can authenticate with.
+pub(crate) fn credentials(user: &UserView) -> String {
+    match (user.has_password, user.keys.len()) {
+        (false, 0) => "none stored".to_owned(),
+        (true, 0) => "a password".to_owned(),
+        (false, 1) => "an API key".to_owned(),
+        (false, keys) => format!("{keys} API keys"),
+        (true, 1) => "a password, an API key".to_owned(),
+        (true, keys) => format!("a password, {keys} API keys"),
     }
 }
 
@@ -105,34 +110,4 @@ impl From<Quota> for ClientQuotaView {
             requests_per_s: quota.requests_per_s,
         }
     }
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct KeyView {
-    pub(crate) id: String,
-    pub(crate) created_at_ms: i64,
-    pub(crate) expires_at_ms: Option<i64>,
-}
-
-impl From<User> for UserView {
-    fn from(user: User) -> Self {
-        let key = |key: ApiKey| KeyView {
-            id: key.id,
-            created_at_ms: key.created_at_ms,
-            expires_at_ms: key.expires_at_ms,
-        };
-        Self {
-            name: user.name,
-            has_password: user.has_password,
-            keys: user.keys.into_iter().map(key).collect(),
-            rights: user.rights.iter().map(ToString::to_string).collect(),
-            other_rights: user.other_rights,
-        }
-    }
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct NewKeyView {
-    pub(crate) id: String,
-    pub(crate) key: String,
 }

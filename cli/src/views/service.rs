@@ -1,29 +1,17 @@
 //! The JSON views of `service`.
 
-use std::collections::BTreeMap;
-
 use highwater_client::Instance;
 use highwater_client::ask::Payload;
+use highwater_client::views::record::{HeaderView, Text};
+use highwater_client::views::service::InstanceView;
 use serde::Serialize;
 
-use super::{HeaderView, Text};
+use super::headers;
 
-/// A service instance, as one line of `service list`.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct InstanceView {
-    pub(crate) service: String,
-    pub(crate) id: String,
-    pub(crate) address: String,
-    pub(crate) attributes: BTreeMap<String, String>,
-    pub(crate) lease_ms: u64,
-}
-
-impl From<&Instance> for InstanceView {
-    fn from(instance: &Instance) -> Self {
-        let Instance { service, id, address, attributes, lease } = instance.clone();
-        let lease_ms = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
-        Self { service, id, address, attributes, lease_ms }
-    }
+pub(crate) fn instance(instance: &Instance) -> InstanceView {
+    let Instance { service, id, address, attributes, lease } = instance.clone();
+    let lease_ms = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
+    InstanceView { service, id, address, attributes, lease_ms }
 }
 
 /// The output of `service describe`.
@@ -41,8 +29,22 @@ pub(crate) struct ChangeView {
     pub(crate) instance: InstanceView,
 }
 
+/// A service's response, as `service ask` prints it.
+#[derive(Debug, Serialize)]
+pub(crate) struct ResponseView<'a> {
+    value: Text<'a>,
+    headers: Vec<HeaderView<'a>>,
+}
+
+impl<'a> From<&'a Payload> for ResponseView<'a> {
+    fn from(response: &'a Payload) -> Self {
+        Self { value: Text::from(&response.value), headers: headers(&response.headers) }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
     use std::time::Duration;
 
     use insta::assert_snapshot;
@@ -58,7 +60,7 @@ mod tests {
             attributes: BTreeMap::from([("requests".into(), "pricing.requests".into())]),
             lease: Duration::from_secs(10),
         };
-        let instance = InstanceView::from(&instance);
+        let instance = super::instance(&instance);
         assert_snapshot!(
             serde_json::to_string(&instance).unwrap(),
             @r#"{"service":"pricing","id":"5ca1ab1e","address":"10.0.0.7:9000","attributes":{"requests":"pricing.requests"},"lease_ms":10000}"#
@@ -73,19 +75,5 @@ mod tests {
             serde_json::to_string(&service).unwrap(),
             @r#"{"service":"pricing","instances":[{"service":"pricing","id":"5ca1ab1e","address":"10.0.0.7:9000","attributes":{"requests":"pricing.requests"},"lease_ms":10000}]}"#
         );
-    }
-}
-
-/// A service's response, as `service ask` prints it.
-#[derive(Debug, Serialize)]
-pub(crate) struct ResponseView<'a> {
-    value: Text,
-    headers: Vec<HeaderView<'a>>,
-}
-
-impl<'a> From<&'a Payload> for ResponseView<'a> {
-    fn from(response: &'a Payload) -> Self {
-        let headers = response.headers.iter().map(Into::into).collect();
-        Self { value: Text::from(&response.value), headers }
     }
 }

@@ -1,5 +1,6 @@
 //! Snapshot tests of the JSON views. Changing a snapshot can break users' scripts.
 
+use bytes::Bytes;
 use highwater_client::{Acks, BrokerDescription, Header, NodeState, PartitionState};
 use insta::assert_snapshot;
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
-use highwater_proto::queue::{estimate_outcomes, message_state_name, state_name};
+pub use highwater_proto::queue::QueueCounts;
+use highwater_proto::queue::{message_state_name, state_name};
 use highwater_proto::v1;
 
 /// A queue's definition.
@@ -139,83 +140,6 @@ state_enum! {
         DeadLettering,
         /// It has failed, and is kept until an operator retries or skips it.
         Stuck,
-    }
-}
-
-/// Numbers of messages. The first seven and `filtered` add up to the offsets between the queue's
-/// start and the high watermark.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct QueueCounts {
-    /// Waiting for a worker.
-    pub ready: u64,
-    /// Locked by a worker.
-    pub in_flight: u64,
-    /// Waiting for the end of a backoff.
-    pub delayed: u64,
-    /// Being copied to the dead-letter topic.
-    pub dead_lettering: u64,
-    /// Failed, and kept until an operator retries or skips them.
-    pub stuck: u64,
-    /// Finished, including dead letters, dropped and purged messages, and offsets without an event.
-    pub acknowledged: u64,
-    /// Deleted by retention before they were finished.
-    pub expired: u64,
-    /// Copied to the dead-letter topic so far.
-    pub dead_lettered: u64,
-    /// Discarded by `on_failure=drop` so far.
-    pub dropped: u64,
-    /// Purged so far.
-    pub purged: u64,
-    /// Those of `acknowledged` that have an event, and were not dead-lettered, dropped or purged.
-    pub succeeded: u64,
-    /// Events that do not match the queue's filter.
-    pub filtered: u64,
-    /// Those of `ready` that the broker has not examined yet, and that may not be messages.
-    pub unexamined: u64,
-}
-
-impl QueueCounts {
-    /// Returns the number of messages that are neither acknowledged nor expired.
-    pub fn unfinished(&self) -> u64 {
-        self.ready + self.in_flight + self.delayed + self.dead_lettering + self.stuck
-    }
-
-    pub(super) fn from_wire(wire: v1::QueueCounts, outcomes: Option<v1::QueueOutcomes>) -> Self {
-        let outcomes = outcomes.unwrap_or_else(|| estimate_outcomes(&wire));
-        Self {
-            ready: wire.ready,
-            in_flight: wire.in_flight,
-            delayed: wire.delayed,
-            dead_lettering: wire.dead_lettering,
-            stuck: wire.stuck,
-            acknowledged: wire.acknowledged,
-            expired: wire.expired,
-            dead_lettered: wire.dead_lettered,
-            dropped: wire.dropped,
-            purged: outcomes.purged,
-            succeeded: outcomes.succeeded,
-            filtered: outcomes.filtered,
-            unexamined: outcomes.unexamined,
-        }
-    }
-
-    fn plus(self, other: Self) -> Self {
-        Self {
-            ready: self.ready + other.ready,
-            in_flight: self.in_flight + other.in_flight,
-            delayed: self.delayed + other.delayed,
-            dead_lettering: self.dead_lettering + other.dead_lettering,
-            stuck: self.stuck + other.stuck,
-            acknowledged: self.acknowledged + other.acknowledged,
-            expired: self.expired + other.expired,
-            dead_lettered: self.dead_lettered + other.dead_lettered,
-            dropped: self.dropped + other.dropped,
-            purged: self.purged + other.purged,
-            succeeded: self.succeeded + other.succeeded,
-            filtered: self.filtered + other.filtered,
-            unexamined: self.unexamined + other.unexamined,
-        }
     }
 }
 

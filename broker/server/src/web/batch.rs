@@ -114,21 +114,29 @@ fn cause(error: &serde_json::Error) -> String {
 /// An event with its key and headers. Events that were read have this form too.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Envelope<'a> {
+pub(super) struct Envelope<'a> {
+    /// A string is stored as UTF-8, {"base64": ...} as its bytes, null as absent, and other JSON as
+    /// written.
     #[serde(borrow)]
     key: Option<&'a RawValue>,
-    /// Required, so that a forgotten value cannot delete a key.
+    /// Stored like the key. null is a tombstone.
+    // Required, so that a forgotten value cannot delete a key.
     #[serde(borrow)]
     value: &'a RawValue,
+    /// json, text or base64. json stores a string or null as JSON too.
     value_format: Option<ValueFormat>,
+    /// An object of names and values, or an array of objects with `key` and `value`. Values are
+    /// stored like the event's key.
     #[serde(borrow)]
     headers: Option<Headers<'a>>,
     partition: Option<u32>,
+    /// Default: the broker's clock.
     timestamp_ms: Option<i64>,
-    /// With `offset`, `topic` and `partition` describe where the event was read.
+    /// Marks an event that was read. Its topic, partition and offset do not affect where it goes.
     offset: Option<i64>,
+    /// Only with `offset`.
     topic: Option<String>,
-    /// Accompanies an event that was read. Only its stored bytes are published.
+    /// Ignored, so that an event which was read is published with its stored bytes.
     #[serde(rename = "decoded")]
     _decoded: Option<IgnoredAny>,
 }

@@ -9,12 +9,13 @@ use base64::engine::general_purpose::STANDARD;
 use base64::read::DecoderReader;
 use highwater_proto::cloud_event::{SPEC_VERSION, conform};
 use highwater_proto::timestamp::rfc3339;
+use highwater_proto::views::record::Base64;
 use highwater_proto::{media_type, v1};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::cloud_events::{REQUIRED, STRUCTURED_JSON, TRACE_HEADERS, is_attribute_name};
-use super::views::{Base64, decoded_json, embeddable_json, is_too_large_as_text};
+use super::views::{decoded_json, embeddable_json, is_too_large_as_text};
 use crate::service::{Cursor, DecodedRecord};
 
 /// The type of a record that was not published as a CloudEvent.
@@ -95,7 +96,7 @@ impl<'a> CloudEventView<'a> {
         let mut attributes = attributes(record);
         attributes.extend(content_type.map(|it| ("datacontenttype", it.into())));
         add_missing_attributes(&mut attributes, cursor, partition, record);
-        let data_base64 = value.filter(|_| data.is_none()).map(Base64);
+        let data_base64 = value.filter(|_| data.is_none()).map(|bytes| Base64(bytes.into()));
         Self::Built { attributes, data, data_base64 }
     }
 

@@ -16,14 +16,15 @@ pub(super) struct HttpError {
     title: &'static str,
     status: u16,
     pub(super) detail: String,
+    /// The same as in gRPC: UNKNOWN_TOPIC, TOO_LARGE, NOT_ALLOWED, ...
     pub(super) reason: String,
     /// Whether a retry of the same request may succeed.
     retriable: bool,
     pub(super) may_have_been_written: bool,
-    /// The position of the event that caused the error, among the events of a request.
+    /// The position of the rejected event in a batch, from 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     index: Option<u32>,
-    /// Additional fields that depend on the reason.
+    // Additional fields that depend on the reason.
     #[serde(flatten)]
     extensions: BTreeMap<String, String>,
 }

@@ -19,7 +19,9 @@ use super::caller::Caller;
 use super::http_error::HttpError;
 use super::json;
 use super::positions::format_cursor;
-use super::views::{EventFormat, EventView, HeldView, HoldView, JSON_EXPANSION_MAX, ResetView};
+use super::views::{
+    EventFormat, EventView, HeldView, HoldView, JSON_EXPANSION_MAX, OffsetJumpView,
+};
 use crate::access::Principal;
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
@@ -184,7 +186,7 @@ impl EventStream {
                 slice;
             self.sent.clone_from(self.tail.cursor());
             if is_lost {
-                let lost = ResetView { partition, from, to: next.offset };
+                let lost = OffsetJumpView { partition, from, to: next.offset };
                 return Ok(with_json_data(
                     Event::default().event("reset").id(format_cursor(&self.sent)),
                     &lost,

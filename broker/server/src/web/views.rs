@@ -1,11 +1,10 @@
-//! The JSON types of the HTTP API. A record's keys match `broker-cli consume -o json`, and are
-//! equally stable.
+//! The JSON types of the HTTP API's events and replies. A record's keys match
+//! `broker-cli consume -o json`, and are equally stable.
 
-use base64::display::Base64Display;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use highwater_proto::v1;
-use serde::{Serialize, Serializer};
+use highwater_proto::views::record::{HeaderView, Text};
+use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::cloud_event_view::CloudEventView;
@@ -31,32 +30,12 @@ pub(super) enum EventFormat {
     CloudEvents,
 }
 
-/// Bytes as a string if they are UTF-8, otherwise as `{"base64": ...}`; or embedded JSON.
+/// A record's value: its bytes, or embedded JSON.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-pub(super) enum Text<'a> {
-    Utf8(&'a str),
-    Binary { base64: Base64<'a> },
+enum Content<'a> {
+    Text(Text<'a>),
     Json(&'a RawValue),
-}
-
-/// Bytes that are encoded while they are written, so that the only copy is in the budgeted output.
-#[derive(Debug)]
-pub(super) struct Base64<'a>(pub(super) &'a [u8]);
-
-impl Serialize for Base64<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&Base64Display::new(self.0, &STANDARD))
-    }
-}
-
-impl<'a> From<&'a Bytes> for Text<'a> {
-    fn from(bytes: &'a Bytes) -> Self {
-        match std::str::from_utf8(bytes) {
-            Ok(text) => Self::Utf8(text),
-            Err(_) => Self::Binary { base64: Base64(bytes) },
-        }
-    }
 }
 
 /// Returns the bytes as JSON, unless they are invalid or nested too deeply. Numbers keep their
@@ -105,16 +84,19 @@ impl<'a> EventView<'a> {
     }
 }
 
-/// One record.
 #[derive(Debug, Serialize)]
 pub(super) struct RecordView<'a> {
     topic: &'a str,
     partition: u32,
     offset: i64,
     timestamp_ms: i64,
+    /// A string if the bytes are UTF-8, otherwise an object with `base64`; null if absent.
     key: Option<Text<'a>>,
-    value: Option<Text<'a>>,
-    /// Tells text from a JSON string, and a tombstone from JSON's `null`, where values may be JSON.
+    /// Like the key, or any JSON if value_format is json. An event whose strings would exceed 30
+    /// MiB is always base64.
+    value: Option<Content<'a>>,
+    /// Only with format=json, and not for a tombstone.
+    // It distinguishes text from a JSON string, and a tombstone from JSON's `null`.
     #[serde(skip_serializing_if = "Option::is_none")]
     value_format: Option<ValueFormat>,
     headers: Vec<HeaderView<'a>>,
@@ -122,20 +104,25 @@ pub(super) struct RecordView<'a> {
     decoded: Option<DecodedView<'a>>,
 }
 
-/// What a record's key and value decode to. They are separate from `key` and `value`, so that an
-/// event which was read can be published again with its original bytes.
+/// The key and the value as JSON. Present only if one of them has a registered schema.
+// They are separate from `key` and `value`, so that an event which was read can be published again
+// with its original bytes.
 #[derive(Debug, Serialize)]
 struct DecodedView<'a> {
+    /// Any JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'a RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_schema_id: Option<i32>,
+    /// Why the key was not decoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     key_error: Option<&'a str>,
+    /// Any JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<&'a RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_schema_id: Option<i32>,
+    /// Why the value was not decoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     value_error: Option<&'a str>,
 }
@@ -162,18 +149,12 @@ pub(super) fn decoded_json(decoded: &Decoded) -> Result<&RawValue, &str> {
     embeddable_json(json.as_bytes()).ok_or("is nested too deeply to be embedded as JSON")
 }
 
-#[derive(Debug, Serialize)]
-struct HeaderView<'a> {
-    key: &'a str,
-    value: Option<Text<'a>>,
-}
-
 impl<'a> RecordView<'a> {
     pub(super) fn new(topic: &'a str, partition: u32, record: &'a DecodedRecord) -> Self {
         let (decoded, record) = (DecodedView::new(record), &record.stored);
         let as_base64 = is_too_large_as_text(record);
         let text = |bytes: &'a Bytes| match as_base64 {
-            true => Text::Binary { base64: Base64(bytes) },
+            true => Text::binary(bytes),
             false => Text::from(bytes),
         };
         let headers = record
@@ -186,7 +167,7 @@ impl<'a> RecordView<'a> {
             offset: record.offset,
             timestamp_ms: record.timestamp_ms,
             key: record.key.as_ref().map(text),
-            value: record.value.as_ref().map(text),
+            value: record.value.as_ref().map(text).map(Content::Text),
             value_format: None,
             headers: headers.collect(),
             decoded,
@@ -195,11 +176,11 @@ impl<'a> RecordView<'a> {
 
     pub(super) fn with_json_value(self, record: &'a v1::FetchedRecord) -> Self {
         let value =
-            record.value.as_deref().and_then(embeddable_json).map(Text::Json).or(self.value);
+            record.value.as_deref().and_then(embeddable_json).map(Content::Json).or(self.value);
         let value_format = value.as_ref().map(|value| match value {
-            Text::Utf8(_) => ValueFormat::Text,
-            Text::Binary { .. } => ValueFormat::Base64,
-            Text::Json(_) => ValueFormat::Json,
+            Content::Text(Text::Utf8(_)) => ValueFormat::Text,
+            Content::Text(Text::Binary { .. }) => ValueFormat::Base64,
+            Content::Json(_) => ValueFormat::Json,
         });
         Self { value, value_format, ..self }
     }
@@ -235,7 +216,7 @@ impl From<(u32, i64)> for PublishedView {
 
 /// A jump in a reader's position: forward after retention, or back after a recovery.
 #[derive(Debug, Serialize)]
-pub(super) struct ResetView {
+pub(super) struct OffsetJumpView {
     pub(super) partition: u32,
     /// The offset that the reader had reached.
     pub(super) from: i64,
@@ -279,7 +260,6 @@ pub(super) struct UnresponsiveInstancesView<'a> {
     pub(super) silent: &'a [String],
 }
 
-/// A page of records.
 #[derive(Debug, Serialize)]
 pub(super) struct PageView<'a> {
     pub(super) events: Vec<EventView<'a>>,
@@ -287,8 +267,12 @@ pub(super) struct PageView<'a> {
     pub(super) next: String,
     /// Whether the page reaches the end of the topic. A filtered page can be empty before that.
     pub(super) caught_up: bool,
+    /// Partitions in which reading continues at another offset: a higher one if retention deleted
+    /// unread events, a lower one if a recovery truncated the log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) reset: Vec<ResetView>,
+    pub(super) reset: Vec<OffsetJumpView>,
+    /// The open transactions at which the page stops. Later events follow once they end, so
+    /// continue with `wait`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) held_by: Vec<HoldView<'a>>,
 }
@@ -303,9 +287,10 @@ pub(super) struct HeldView<'a> {
 #[derive(Debug, Serialize)]
 pub(super) struct HoldView<'a> {
     partition: u32,
-    /// Null if the caller may not see it, or its coordinator did not respond.
+    /// Its name; null if the caller may not see it, or its coordinator did not respond.
     transaction: Option<&'a str>,
     producer_id: i64,
+    /// The first offset that cannot be read yet.
     stable_offset: i64,
     started_at_ms: i64,
 }
@@ -316,19 +301,6 @@ impl<'a> From<&'a Hold> for HoldView<'a> {
             hold.transaction;
         let transaction = Some(name.as_str()).filter(|name| !name.is_empty());
         Self { partition: hold.partition, transaction, producer_id, stable_offset, started_at_ms }
-    }
-}
-
-/// Returns the state's name as `broker-cli transaction list` prints it.
-pub(super) fn transaction_state(state: v1::TransactionState) -> &'static str {
-    match state {
-        v1::TransactionState::Empty => "empty",
-        v1::TransactionState::Ongoing => "ongoing",
-        v1::TransactionState::PrepareCommit => "prepare-commit",
-        v1::TransactionState::PrepareAbort => "prepare-abort",
-        v1::TransactionState::CompleteCommit => "complete-commit",
-        v1::TransactionState::CompleteAbort => "complete-abort",
-        v1::TransactionState::Unspecified => "unknown",
     }
 }
 

@@ -16,7 +16,6 @@ use crate::failure::Failure;
 use crate::input::Lines;
 use crate::output::{Format, notice};
 use crate::position::Timestamp;
-use crate::views::ScheduleView;
 
 /// A request is sent once it has this many records, or this many bytes.
 const REQUEST_RECORDS_MAX: usize = 2_000;
@@ -194,7 +193,7 @@ impl Scheduler {
 }
 
 fn render(format: Format, schedule: &Schedule) -> anyhow::Result<String> {
-    let view = ScheduleView::from(schedule);
+    let view = schedule.view();
     Ok(match format {
         Format::Table => view.id + "\n",
         Format::Json => serde_json::to_string(&view)? + "\n",

@@ -2,12 +2,13 @@
 
 use highwater_client::escape;
 use highwater_client::queue::QueueState;
+use highwater_client::views::queue::{BrowsedMessageView, CountsView, StuckMessageView};
 
 use crate::output::{human_duration_ms, or_dash, or_unknown, table};
 use crate::position::Timestamp;
 use crate::shell::quote;
 use crate::views::{
-    BrowsedView, CountsView, QueueDescriptionView, QueueListView, QueuePartitionView, StuckView,
+    AgedView, QueueDescriptionView, QueueListView, QueuePartitionView, preview_cell,
 };
 
 pub(super) fn list(queues: &[QueueListView]) -> String {
@@ -145,24 +146,26 @@ fn notes(view: &QueuePartitionView) -> Vec<String> {
 const MESSAGE_HEADINGS: [&str; 8] =
     ["partition", "offset", "key", "state", "deliveries", "age", "worker", "reason"];
 
-fn message_row(message: &StuckView) -> [String; 8] {
+fn message_row(message: &StuckMessageView, age_ms: Option<u64>) -> [String; 8] {
     [
         message.partition.to_string(),
         message.offset.to_string(),
         or_dash(message.key.as_ref()),
         message.state.to_owned(),
         message.delivery_count.to_string(),
-        or_unknown(message.age_ms.map(human_duration_ms)),
+        or_unknown(age_ms.map(human_duration_ms)),
         or_dash(message.worker.as_ref()),
         or_dash(message.reason.as_ref()),
     ]
 }
 
-pub(super) fn stuck(messages: &[StuckView]) -> String {
-    table(&MESSAGE_HEADINGS, messages.iter().map(message_row))
+pub(super) fn stuck(messages: &[AgedView<StuckMessageView>]) -> String {
+    table(&MESSAGE_HEADINGS, messages.iter().map(|aged| message_row(&aged.view, aged.age_ms)))
 }
 
-pub(super) fn browsed(messages: &[BrowsedView]) -> String {
-    let row = |it: &BrowsedView| message_row(&it.message).into_iter().chain([it.value.cell()]);
+pub(super) fn browsed(messages: &[AgedView<BrowsedMessageView>]) -> String {
+    let row = |AgedView { view, age_ms }: &AgedView<BrowsedMessageView>| {
+        message_row(&view.message, *age_ms).into_iter().chain([preview_cell(&view.preview)])
+    };
     table(&[&MESSAGE_HEADINGS[..], &["value"]].concat(), messages.iter().map(row))
 }

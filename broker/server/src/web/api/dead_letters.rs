@@ -7,8 +7,8 @@ use axum::extract::{Request, State};
 use axum::http::Uri;
 use highwater_proto::dead_letter::parse_range;
 use highwater_proto::v1::{self, DeadLetterAction};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use highwater_proto::views::queue::DeadLetterView;
+use serde::{Deserialize, Serialize};
 
 use super::listing::page_size;
 use super::query;
@@ -16,7 +16,6 @@ use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::views::Text;
 
 /// The parameter of either route.
 #[derive(Default, Deserialize)]
@@ -35,19 +34,53 @@ enum Action {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ChangeRequest {
+pub(super) struct DeadLetterChange {
     action: Action,
+    /// PARTITION:OFFSET or PARTITION:FIRST-LAST in the dead-letter topic. Default: all.
     letters: Option<Vec<String>>,
-    filter: Option<String>,
     max: Option<std::num::NonZeroU32>,
+    /// Publishes a queue's letter to its topic if the original is gone, or a group's to a compacted
+    /// topic, where it replaces a newer value.
     #[serde(default)]
     republish: bool,
+    /// Redrives `letters` even if they are not waiting.
     #[serde(default)]
     again: bool,
+    /// The `next` of the previous step.
     from: Option<String>,
+    /// Only letters that match.
+    filter: Option<String>,
 }
 
-fn non_empty(text: &str) -> Option<&str> {
+#[derive(Serialize)]
+pub(super) struct DeadLetterListView {
+    letters: Vec<DeadLetterView>,
+    /// On the first page: the number of all waiting letters, if it is known.
+    waiting: Option<u64>,
+    /// On the first page: letters that were deleted while they were waiting.
+    expired: u64,
+    next: Option<String>,
+}
+
+#[derive(Serialize)]
+pub(super) struct DeadLetterOutcomeView {
+    reopened: u64,
+    republished: u64,
+    dismissed: u64,
+    /// Still waiting, because they need `republish`.
+    missing: u64,
+    /// Closed, because they hold no copy of their deleted original.
+    lost: u64,
+    /// Deleted while they were waiting.
+    expired: u64,
+    /// Still waiting, because they cannot be published.
+    rejected: u64,
+    /// Why the last of those was rejected.
+    rejection: Option<String>,
+    next: Option<String>,
+}
+
+fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|it| !it.is_empty())
 }
 
@@ -56,7 +89,7 @@ pub(super) async fn list(
     PathParams(Source { queue, topic }): PathParams<Source>,
     caller: Caller,
     uri: Uri,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<DeadLetterListView>, HttpError> {
     let parameters = Parameters::read(query(&uri), &["from", "max", "filter"])?;
     let request = v1::DeadLetterServiceProcessRequest {
         action: DeadLetterAction::List.into(),
@@ -70,28 +103,12 @@ pub(super) async fn list(
     };
     let page =
         web.service.dead_letters().process(&caller.principal, &caller.in_flight, request).await?;
-    let view = |it: &v1::DeadLetter| {
-        json!({
-            "partition": it.partition,
-            "offset": it.offset,
-            "key": it.key.as_ref().map(Text::from),
-            "value": it.value.as_ref().map(|it| Text::from(&it.prefix)),
-            "value_truncated": it.value.as_ref().is_some_and(|it| it.is_truncated),
-            "timestamp_ms": it.timestamp_ms,
-            "original_topic": it.original.map(|_| &it.original_topic),
-            "original_partition": it.original.map(|it| it.partition),
-            "original_offset": it.original.map(|it| it.offset),
-            "group": it.group,
-            "attempts": it.attempts,
-            "reason": it.reason,
-        })
-    };
-    Ok(Json(json!({
-        "letters": Vec::from_iter(page.letters.iter().map(view)),
-        "waiting": page.waiting,
-        "expired": page.expired,
-        "next": non_empty(&page.cursor),
-    })))
+    Ok(Json(DeadLetterListView {
+        letters: page.letters.into_iter().map(Into::into).collect(),
+        waiting: page.waiting,
+        expired: page.expired,
+        next: non_empty(page.cursor),
+    }))
 }
 
 pub(super) async fn change(
@@ -99,11 +116,11 @@ pub(super) async fn change(
     PathParams(Source { queue, topic }): PathParams<Source>,
     caller: Caller,
     request: Request,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<DeadLetterOutcomeView>, HttpError> {
     web.check_writable()?;
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
-    let ChangeRequest { action, letters, filter, max, republish, again, from } =
+    let DeadLetterChange { action, letters, filter, max, republish, again, from } =
         web.read_json(&head.headers, body).await?;
     if filter.as_ref().is_some_and(|it| it.trim().is_empty()) {
         return Err(HttpError::invalid("filter", "is empty; omit it to select every letter"));
@@ -134,15 +151,15 @@ pub(super) async fn change(
     };
     let step =
         web.service.dead_letters().process(&caller.principal, &caller.in_flight, request).await?;
-    Ok(Json(json!({
-        "reopened": step.reopened,
-        "republished": step.republished,
-        "dismissed": step.dismissed,
-        "missing": step.missing,
-        "lost": step.lost,
-        "expired": step.expired,
-        "rejected": step.rejected,
-        "rejection": non_empty(&step.rejection),
-        "next": non_empty(&step.cursor),
-    })))
+    Ok(Json(DeadLetterOutcomeView {
+        reopened: step.reopened,
+        republished: step.republished,
+        dismissed: step.dismissed,
+        missing: step.missing,
+        lost: step.lost,
+        expired: step.expired,
+        rejected: step.rejected,
+        rejection: non_empty(step.rejection),
+        next: non_empty(step.cursor),
+    }))
 }

@@ -1,6 +1,5 @@
 //! Listing the cluster's nodes, and the registered instances of services.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
@@ -8,6 +7,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use highwater_proto::v1;
+use highwater_proto::views::service::InstanceView;
 use serde::Serialize;
 
 use super::query;
@@ -18,17 +18,18 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 #[derive(Serialize)]
-struct NodeListView {
-    nodes: Vec<NodeView>,
+pub(super) struct ClusterNodeListView {
+    nodes: Vec<ClusterNodeView>,
 }
 
 #[derive(Serialize)]
-struct NodeView {
+struct ClusterNodeView {
     id: u64,
     state: &'static str,
     alive: bool,
-    /// The address of this API. Null if the node has no web listener.
+    /// The address of this API on the node. Null if the node has no web listener.
     web_address: Option<String>,
+    /// The number of partitions that it leads.
     leaders: u32,
     replicas: u32,
     version: String,
@@ -36,20 +37,11 @@ struct NodeView {
 }
 
 #[derive(Serialize)]
-struct InstanceListView {
+pub(super) struct InstanceListView {
     instances: Vec<InstanceView>,
 }
 
-#[derive(Serialize)]
-struct InstanceView {
-    service: String,
-    id: String,
-    address: String,
-    attributes: BTreeMap<String, String>,
-    lease_ms: u32,
-}
-
-impl From<v1::Node> for NodeView {
+impl From<v1::Node> for ClusterNodeView {
     fn from(node: v1::Node) -> Self {
         let state = match node.state() {
             v1::NodeState::Draining => "draining",
@@ -58,13 +50,6 @@ impl From<v1::Node> for NodeView {
         let v1::Node { id, address, alive, leaders, replicas, version, rack, .. } = node;
         let web_address = Some(address).filter(|address| !address.is_empty());
         Self { id, state, alive, web_address, leaders, replicas, version, rack }
-    }
-}
-
-impl From<v1::ServiceInstance> for InstanceView {
-    fn from(instance: v1::ServiceInstance) -> Self {
-        let v1::ServiceInstance { service, id, address, attributes, lease_ms } = instance;
-        Self { service, id, address, attributes, lease_ms }
     }
 }
 
@@ -77,7 +62,8 @@ pub(super) async fn list_nodes(
     let nodes = web.service.cluster().list_nodes(&caller.principal, &|node| {
         node.listeners.get(WEB_LISTENER).cloned().unwrap_or_default()
     })?;
-    Ok(Json(NodeListView { nodes: nodes.into_iter().map(Into::into).collect() }).into_response())
+    Ok(Json(ClusterNodeListView { nodes: nodes.into_iter().map(Into::into).collect() })
+        .into_response())
 }
 
 pub(super) async fn list_instances(

@@ -17,21 +17,24 @@ use crate::web::{Web, positions};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ResetRequest {
+pub(super) struct GroupReset {
     topic: String,
+    /// start, end, an offset or @TIME.
     to: String,
+    /// Default: all.
     partitions: Option<Vec<u32>>,
 }
 
 #[derive(Serialize)]
-struct ResetView {
+pub(super) struct ResetOutcomeView {
     group: String,
+    /// False for a dry run.
     executed: bool,
-    offsets: Vec<OffsetView>,
+    offsets: Vec<ResetOffsetView>,
 }
 
 #[derive(Serialize)]
-struct OffsetView {
+struct ResetOffsetView {
     topic: String,
     partition: u32,
     to: i64,
@@ -48,7 +51,7 @@ pub(super) async fn reset(
     if !dry_run {
         web.check_writable()?;
     }
-    let ResetRequest { topic, to, partitions } = web.read_json(&head.headers, body).await?;
+    let GroupReset { topic, to, partitions } = web.read_json(&head.headers, body).await?;
     let to = positions::parse_position("to", &to, web.service.clock.wall_ms())?
         .ok_or_else(|| HttpError::invalid("to", "must be start, end, an offset or @TIME"))?;
     // The service takes an empty list for all partitions.
@@ -63,12 +66,13 @@ pub(super) async fn reset(
         partitions: partitions.unwrap_or_default(),
     };
     let offsets = web.service.offsets().reset_anywhere(&caller.principal, request).await?.offsets;
-    let offsets = offsets.into_iter().map(|it| OffsetView {
+    let offsets = offsets.into_iter().map(|it| ResetOffsetView {
         topic: it.topic,
         partition: it.partition,
         to: it.offset,
     });
-    Ok(Json(ResetView { group, executed: !dry_run, offsets: offsets.collect() }).into_response())
+    Ok(Json(ResetOutcomeView { group, executed: !dry_run, offsets: offsets.collect() })
+        .into_response())
 }
 
 pub(super) async fn delete(

@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use highwater_proto::v1;
+use highwater_proto::views::transaction::BlockingTransactionView;
 use serde::Serialize;
 
 use super::listing::Selection;
@@ -22,16 +23,18 @@ use crate::web::parameters::Parameters;
 const LIST_PARAMETERS: [&str; 3] = ["prefix", "from", "max"];
 
 #[derive(Serialize)]
-struct GroupListView<'a> {
-    groups: Vec<SummaryView<'a>>,
+pub(super) struct GroupListView<'a> {
+    groups: Vec<GroupSummaryView<'a>>,
+    /// The value of `from` for the next page; null on the last.
     next: Option<String>,
-    /// False if groups may be missing, for the reasons in `errors`.
+    /// False if groups may be missing.
     complete: bool,
+    /// Why the list is incomplete.
     errors: Vec<String>,
 }
 
 #[derive(Serialize)]
-struct SummaryView<'a> {
+struct GroupSummaryView<'a> {
     group: &'a str,
     state: &'static str,
     coordinator: u64,
@@ -40,31 +43,32 @@ struct SummaryView<'a> {
     lag: LagView,
 }
 
-/// A group's total lag. The default stands for a group whose coordinator did not report it.
+// A group's total lag. The default stands for a group whose coordinator did not report it.
 #[derive(Default, Serialize)]
 struct LagView {
-    /// Null unless the lag of every partition is known.
+    /// Events that the group has not committed; null if that is unknown for any partition.
     lag: Option<i64>,
     /// The lag in the partitions where it is known.
     lag_min: i64,
-    /// An upper bound of the further events that open transactions hide.
+    /// An upper bound of the further events that open transactions hide; lag does not include them.
     held_back: u64,
+    /// The age of the oldest uncommitted event that could be read.
     lag_ms: Option<i64>,
 }
 
 #[derive(Serialize)]
-struct GroupView<'a> {
+pub(super) struct GroupView<'a> {
     group: &'a str,
     state: &'static str,
     coordinator: u64,
     #[serde(flatten)]
     lag: LagView,
-    members: Vec<MemberView<'a>>,
-    partitions: Vec<PartitionView<'a>>,
+    members: Vec<GroupMemberView<'a>>,
+    partitions: Vec<GroupPartitionView<'a>>,
 }
 
 #[derive(Serialize)]
-struct MemberView<'a> {
+struct GroupMemberView<'a> {
     member_id: &'a str,
     client_id: &'a str,
     connected: bool,
@@ -72,49 +76,20 @@ struct MemberView<'a> {
 }
 
 #[derive(Serialize)]
-struct PartitionView<'a> {
+struct GroupPartitionView<'a> {
     topic: &'a str,
     partition: u32,
     member_id: Option<&'a str>,
     committed_offset: Option<i64>,
     log_start_offset: Option<i64>,
     high_watermark: Option<i64>,
+    /// Null if the leader did not respond, or the group has no committed offset.
     lag: Option<i64>,
     lag_ms: Option<i64>,
+    /// Whether the group reads the partition, or why not.
     status: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    held_by: Option<TransactionView<'a>>,
-}
-
-/// The open transaction that a group has to wait for.
-#[derive(Serialize)]
-struct TransactionView<'a> {
-    /// Null if the caller may not see it, or its coordinator did not respond.
-    transaction: Option<&'a str>,
-    producer_id: i64,
-    /// Null if the group waits for the transaction's offsets, not for its records.
-    stable_offset: Option<i64>,
-    started_at_ms: i64,
-}
-
-impl<'a> From<&'a v1::BlockingTransaction> for TransactionView<'a> {
-    fn from(blocking: &'a v1::BlockingTransaction) -> Self {
-        let v1::BlockingTransaction { ref name, producer_id, stable_offset, started_at_ms } =
-            *blocking;
-        let transaction = Some(name.as_str()).filter(|name| !name.is_empty());
-        Self { transaction, producer_id, stable_offset: Some(stable_offset), started_at_ms }
-    }
-}
-
-impl<'a> From<&'a v1::PendingOffset> for TransactionView<'a> {
-    fn from(pending: &'a v1::PendingOffset) -> Self {
-        Self {
-            transaction: Some(pending.transaction.as_str()).filter(|name| !name.is_empty()),
-            producer_id: pending.producer_id,
-            stable_offset: None,
-            started_at_ms: pending.sent_at_ms,
-        }
-    }
+    held_by: Option<BlockingTransactionView>,
 }
 
 impl From<&GroupReport> for LagView {
@@ -130,14 +105,14 @@ impl From<&GroupReport> for LagView {
     }
 }
 
-impl<'a> From<&'a v1::GroupMember> for MemberView<'a> {
+impl<'a> From<&'a v1::GroupMember> for GroupMemberView<'a> {
     fn from(member: &'a v1::GroupMember) -> Self {
         let v1::GroupMember { member_id, client_id, is_connected, topics, .. } = member;
         Self { member_id, client_id, connected: *is_connected, topics }
     }
 }
 
-impl<'a> From<&'a PartitionReport> for PartitionView<'a> {
+impl<'a> From<&'a PartitionReport> for GroupPartitionView<'a> {
     fn from(report: &'a PartitionReport) -> Self {
         Self {
             topic: &report.topic,
@@ -150,8 +125,8 @@ impl<'a> From<&'a PartitionReport> for PartitionView<'a> {
             lag_ms: report.lag_ms,
             status: report.flow.to_string(),
             held_by: match &report.pending {
-                Some(pending) => Some(pending.into()),
-                None => report.held_by.as_ref().map(Into::into),
+                Some(pending) => Some(pending.clone().into()),
+                None => report.held_by.clone().map(Into::into),
             },
         }
     }
@@ -180,7 +155,7 @@ pub(super) async fn list(
     let reports = web.service.groups().reports(&caller.principal, names).await?;
     let by_name: HashMap<&str, &GroupReport> =
         reports.items.iter().map(|report| (report.group.as_str(), report)).collect();
-    let groups = listings.iter().map(|listing| SummaryView {
+    let groups = listings.iter().map(|listing| GroupSummaryView {
         group: &listing.group,
         state: state_name(listing.state()),
         coordinator: listing.coordinator_node_id,
@@ -206,8 +181,8 @@ pub(super) async fn describe(
         state: state_name(report.state),
         coordinator: report.coordinator,
         lag: LagView::from(&report),
-        members: report.members.iter().map(MemberView::from).collect(),
-        partitions: report.partitions.iter().map(PartitionView::from).collect(),
+        members: report.members.iter().map(GroupMemberView::from).collect(),
+        partitions: report.partitions.iter().map(GroupPartitionView::from).collect(),
     };
     Ok(Json(view).into_response())
 }

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use highwater_proto::v1;
 use highwater_proto::v1::preview_loss_request::Change;
-use serde_json::{Value, json};
+use highwater_proto::views::inspection::{Attention, LossPreview};
 
 use super::query;
 use crate::web::Web;
@@ -21,12 +21,10 @@ pub(super) async fn attention(
     State(web): State<Arc<Web>>,
     caller: Caller,
     uri: Uri,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<Attention>, HttpError> {
     Parameters::read(query(&uri), &[])?;
     let attention = web.service.inspection().attention(&caller.principal).await?;
-    let v1::GetAttentionResponse { findings, omitted, is_complete } = &attention.report;
-    let omitted: u64 = omitted.values().sum();
-    Ok(Json(json!({ "findings": views(findings), "omitted": omitted, "complete": is_complete })))
+    Ok(Json(attention.report.clone().into()))
 }
 
 /// Previews deleting a topic, or the trim or the retention that the parameters specify.
@@ -35,7 +33,7 @@ pub(super) async fn topic_losses(
     PathParams(name): PathParams<String>,
     caller: Caller,
     uri: Uri,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<LossPreview>, HttpError> {
     let parameters = Parameters::read(query(&uri), &["before", "retention_ms", "retention_bytes"])?;
     let setting = |it: &str| Some((it.replace('_', "."), parameters.text(it)?.to_owned()));
     let set: BTreeMap<_, _> =
@@ -60,7 +58,7 @@ pub(super) async fn queue_losses(
     PathParams(name): PathParams<String>,
     caller: Caller,
     uri: Uri,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<LossPreview>, HttpError> {
     Parameters::read(query(&uri), &[])?;
     preview(&web, &caller, Change::DeleteQueue(name)).await
 }
@@ -70,20 +68,18 @@ pub(super) async fn group_losses(
     PathParams(name): PathParams<String>,
     caller: Caller,
     uri: Uri,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<LossPreview>, HttpError> {
     Parameters::read(query(&uri), &[])?;
     preview(&web, &caller, Change::DeleteGroup(name)).await
 }
 
-async fn preview(web: &Web, caller: &Caller, change: Change) -> Result<Json<Value>, HttpError> {
+async fn preview(
+    web: &Web,
+    caller: &Caller,
+    change: Change,
+) -> Result<Json<LossPreview>, HttpError> {
     let preview = web.service.inspection().preview_loss(&caller.principal, change).await?;
-    Ok(Json(json!({
-        "summary": preview.summary,
-        "events": preview.events,
-        "losses": views(&preview.losses),
-        "notes": preview.notes,
-        "complete": preview.is_complete,
-    })))
+    Ok(Json(preview.into()))
 }
 
 fn parse_offsets(text: &str) -> Result<BTreeMap<u32, i64>, HttpError> {
@@ -95,20 +91,4 @@ fn parse_offsets(text: &str) -> Result<BTreeMap<u32, i64>, HttpError> {
     offsets.filter(|it| it.len() == text.split(',').count()).ok_or_else(|| {
         HttpError::invalid("before", "must be PARTITION:OFFSET,... with each partition once")
     })
-}
-
-fn views(findings: &[v1::Finding]) -> Vec<Value> {
-    let view = |it: &v1::Finding| {
-        json!({
-            "kind": it.kind,
-            "severity": it.severity,
-            "resource": it.resource,
-            "name": it.name,
-            "count": it.count,
-            "at_least": it.is_lower_bound,
-            "text": it.text,
-            "command": it.command,
-        })
-    };
-    findings.iter().map(view).collect()
 }

@@ -27,26 +27,36 @@ const RECEIVE_PARAMETERS: [&str; 6] = ["max", "wait", "format", "decode", "union
 const DECODED_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Serialize)]
-struct DeliveryView<'a> {
+pub(super) struct DeliveryView<'a> {
     messages: Vec<MessageView<'a>>,
     lock_ms: u64,
 }
 
 #[derive(Serialize)]
 struct MessageView<'a> {
+    /// Identifies this delivery. Treat it as opaque.
     receipt: String,
+    /// 1, plus 1 for each failed delivery.
     delivery_count: u32,
     #[serde(flatten)]
     record: RecordView<'a>,
 }
 
+/// Each item is a receipt as a string, or an object with `receipt` and optionally `reason` (for
+/// retry and reject: the error that operators see) and `delay` (for retry and release: the time
+/// until the next delivery, such as 30s; at most 12h).
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct AcknowledgeRequest {
+pub(super) struct Settlements {
+    /// Finished messages.
     acknowledge: Vec<Item>,
+    /// Failed messages, to be delivered again after a backoff.
     retry: Vec<Item>,
+    /// Messages that can never be handled.
     reject: Vec<Item>,
+    /// Messages whose lock starts again.
     extend: Vec<Item>,
+    /// Messages to deliver again without counting a failure.
     release: Vec<Item>,
 }
 
@@ -66,16 +76,17 @@ struct DetailedItem {
 }
 
 #[derive(Serialize)]
-struct OutcomesView<'a> {
+pub(super) struct OutcomesView<'a> {
+    /// In the order acknowledge, retry, reject, extend, release.
     outcomes: Vec<OutcomeView<'a>>,
 }
 
+/// Unless `ok`, it also has the fields of a Problem.
 #[derive(Serialize)]
 struct OutcomeView<'a> {
     receipt: &'a str,
     action: &'static str,
     ok: bool,
-    /// The fields of a problem details object, unless `ok`.
     #[serde(flatten)]
     error: Option<&'a HttpError>,
 }
@@ -168,7 +179,7 @@ struct Requested {
     item: DetailedItem,
 }
 
-impl AcknowledgeRequest {
+impl Settlements {
     fn flatten(self) -> Vec<Requested> {
         let lists = [
             (SettleAction::Acknowledge, "acknowledge", self.acknowledge),
@@ -241,7 +252,7 @@ pub(super) async fn acknowledge(
 ) -> Result<Response, HttpError> {
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
-    let requested = web.read_json::<AcknowledgeRequest>(&head.headers, body).await?.flatten();
+    let requested = web.read_json::<Settlements>(&head.headers, body).await?.flatten();
     check_request(&requested)?;
     let parsed: Vec<_> = requested.iter().map(Requested::parse).collect();
     // A repeated receipt shares the outcome of its first settlement.

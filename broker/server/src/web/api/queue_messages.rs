@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::Uri;
-use highwater_proto::queue::message_state_name;
+use axum::response::{IntoResponse, Response};
 use highwater_proto::v1;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use highwater_proto::views::queue::{BrowsedMessageView, ChangedCountView, StuckMessageView};
+use serde::{Deserialize, Serialize};
 
 use super::listing::page_size;
 use super::query;
@@ -16,14 +16,40 @@ use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::views::{HoldView, Text};
+use crate::web::views::HoldView;
 
+/// Either `offsets` or `all_stuck`.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct SelectionRequest {
+pub(super) struct MessageSelection {
+    /// Required with offsets, unless the topic has one partition.
     partition: Option<u32>,
     offsets: Vec<i64>,
     all_stuck: bool,
+}
+
+#[derive(Serialize)]
+pub(super) struct StuckListView {
+    messages: Vec<StuckMessageView>,
+    /// The partitions whose leader did not respond.
+    partitions_missing: Vec<u32>,
+    next: Option<String>,
+}
+
+#[derive(Serialize)]
+pub(super) struct BrowsedListView<'a> {
+    messages: Vec<BrowsedMessageView>,
+    /// The value of `from` for the next page.
+    next: Option<String>,
+    /// On the last page: the open transactions, whose later events are not listed.
+    held_by: Vec<HoldView<'a>>,
+}
+
+#[derive(Serialize)]
+pub(super) struct PurgeOutcomeView {
+    count: u64,
+    /// Where the purge ends: PARTITION:OFFSET,...
+    before: String,
 }
 
 fn parse_position(text: &str) -> Option<v1::QueueOffset> {
@@ -36,26 +62,13 @@ fn read_from(parameters: &Parameters) -> Result<Option<v1::QueueOffset>, HttpErr
     parameters.non_empty("from").map(|it| parse_position(it).ok_or_else(invalid)).transpose()
 }
 
-fn message_view(it: &v1::UnfinishedMessage) -> Value {
-    json!({
-        "partition": it.partition,
-        "offset": it.offset,
-        "state": message_state_name(it.state()),
-        "key": it.key.as_ref().map(Text::from),
-        "delivery_count": it.delivery_count,
-        "reason": Some(&it.reason).filter(|it| !it.is_empty()),
-        "worker": Some(&it.worker).filter(|it| !it.is_empty()),
-        "until_ms": it.until_ms,
-    })
-}
-
 /// Lists the messages that were delivered but are not finished.
 pub(super) async fn stuck(
     State(web): State<Arc<Web>>,
     PathParams(queue): PathParams<String>,
     caller: Caller,
     uri: Uri,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<StuckListView>, HttpError> {
     let parameters = Parameters::read(query(&uri), &["from", "max"])?;
     let request = v1::QueueServiceListStuckRequest {
         queue,
@@ -65,11 +78,11 @@ pub(super) async fn stuck(
     };
     let page = web.service.queues().list_stuck(&caller.principal, request).await?;
     let last = page.messages.last().filter(|_| page.has_more);
-    Ok(Json(json!({
-        "messages": Vec::from_iter(page.messages.iter().map(message_view)),
-        "partitions_missing": page.partitions_missing,
-        "next": last.map(|it| format!("{}:{}", it.partition, it.offset)),
-    })))
+    Ok(Json(StuckListView {
+        next: last.map(|it| format!("{}:{}", it.partition, it.offset)),
+        messages: page.messages.into_iter().map(Into::into).collect(),
+        partitions_missing: page.partitions_missing,
+    }))
 }
 
 /// Lists all unfinished messages, with the beginnings of their values.
@@ -78,7 +91,7 @@ pub(super) async fn browse(
     PathParams(queue): PathParams<String>,
     caller: Caller,
     uri: Uri,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Response, HttpError> {
     let parameters = Parameters::read(query(&uri), &["filter", "from", "max"])?;
     let request = v1::BrowseQueueRequest {
         queue: queue.clone(),
@@ -92,26 +105,19 @@ pub(super) async fn browse(
         Some(topic) => web.service.groups().holds(&caller.principal, &topic, None).await?,
         None => Vec::new(),
     };
-    let view = |v1::BrowsedMessage { message, value }| {
-        let message: v1::UnfinishedMessage = message.unwrap_or_default();
-        let mut view = message_view(&message);
-        view["timestamp_ms"] = json!(message.timestamp_ms);
-        view["value"] = json!(value.as_ref().map(|it| Text::from(&it.prefix)));
-        view["value_truncated"] = json!(value.is_some_and(|it| it.is_truncated));
-        view
+    let view = BrowsedListView {
+        messages: page.messages.into_iter().map(Into::into).collect(),
+        next: page.next.map(|it| format!("{}:{}", it.partition, it.offset)),
+        held_by: holds.iter().map(HoldView::from).collect(),
     };
-    Ok(Json(json!({
-        "messages": Vec::from_iter(page.messages.into_iter().map(view)),
-        "held_by": Vec::from_iter(holds.iter().map(HoldView::from)),
-        "next": page.next.map(|it| format!("{}:{}", it.partition, it.offset)),
-    })))
+    Ok(Json(view).into_response())
 }
 
 async fn read_selection(web: &Web, request: Request) -> Result<v1::QueueSelection, HttpError> {
     web.check_writable()?;
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
-    let SelectionRequest { partition, offsets, all_stuck } =
+    let MessageSelection { partition, offsets, all_stuck } =
         web.read_json(&head.headers, body).await?;
     Ok(v1::QueueSelection { partition, offsets, all_stuck })
 }
@@ -121,11 +127,11 @@ pub(super) async fn retry(
     PathParams(queue): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<ChangedCountView>, HttpError> {
     let selection = Some(read_selection(&web, request).await?);
     let request = v1::QueueServiceRetryRequest { queue, selection };
     let count = web.service.queues().retry(&caller.principal, request).await?.count;
-    Ok(Json(json!({ "count": count })))
+    Ok(Json(ChangedCountView { count }))
 }
 
 pub(super) async fn skip(
@@ -133,11 +139,11 @@ pub(super) async fn skip(
     PathParams(queue): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<ChangedCountView>, HttpError> {
     let selection = Some(read_selection(&web, request).await?);
     let request = v1::QueueServiceSkipRequest { queue, selection };
     let count = web.service.queues().skip(&caller.principal, request).await?.count;
-    Ok(Json(json!({ "count": count })))
+    Ok(Json(ChangedCountView { count }))
 }
 
 pub(super) async fn purge(
@@ -145,7 +151,7 @@ pub(super) async fn purge(
     PathParams(queue): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<Json<Value>, HttpError> {
+) -> Result<Json<PurgeOutcomeView>, HttpError> {
     web.check_writable()?;
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &["dry_run", "before"])?;
@@ -165,5 +171,5 @@ pub(super) async fn purge(
     }
     let purged = web.service.queues().purge(&caller.principal, request).await?;
     let ends = purged.end_offsets.iter().map(|(partition, offset)| format!("{partition}:{offset}"));
-    Ok(Json(json!({ "count": purged.count, "before": Vec::from_iter(ends).join(",") })))
+    Ok(Json(PurgeOutcomeView { count: purged.count, before: Vec::from_iter(ends).join(",") }))
 }

@@ -8,8 +8,9 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::queue::state_name;
+use highwater_proto::queue::{QueueCounts, state_name};
 use highwater_proto::v1;
+use highwater_proto::views::queue::{CountsView, QueueWorkerView};
 use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -29,9 +30,10 @@ const LIST_PARAMETERS: [&str; 5] = ["topic", "from", "max", "search", "counts"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct CreateRequest {
+pub(super) struct QueueSpec {
     name: String,
     topic: String,
+    /// Whether the queue delivers the events that the topic already has. Default: start.
     #[serde(default)]
     from: Start,
     #[serde(default)]
@@ -49,23 +51,24 @@ enum Start {
 /// A JSON merge patch (RFC 7396): absent settings stay, and a `null` one returns to its default.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ChangeRequest {
+pub(super) struct QueueChange {
     #[serde(default)]
     settings: BTreeMap<String, Value>,
 }
 
 #[derive(Serialize)]
-struct QueueListView {
-    queues: Vec<ListedView>,
+pub(super) struct QueueListView {
+    queues: Vec<QueueDefinitionView>,
+    /// The value of `from` for the next page.
     next: Option<String>,
 }
 
 #[derive(Serialize)]
-struct ListedView {
+struct QueueDefinitionView {
     #[serde(flatten)]
     definition: DefinitionView,
     #[serde(skip_serializing_if = "Option::is_none")]
-    totals: Option<CountsView>,
+    totals: Option<QueueCountsView>,
 }
 
 #[derive(Serialize)]
@@ -77,49 +80,35 @@ struct DefinitionView {
 }
 
 #[derive(Serialize)]
-struct QueueView<'a> {
+pub(super) struct QueueView<'a> {
     #[serde(flatten)]
     definition: DefinitionView,
-    totals: CountsView,
-    partitions: Vec<PartitionView>,
+    totals: QueueCountsView,
+    partitions: Vec<QueuePartitionView>,
+    /// The topic's open transactions, if one blocks the queue.
     held_by: Vec<HoldView<'a>>,
-    workers: Vec<WorkerView>,
+    workers: Vec<QueueWorkerView>,
 }
 
-/// The counts are null if a leader did not respond.
+/// Sums over all partitions; null if a leader did not respond.
 #[derive(Serialize)]
-struct CountsView {
+struct QueueCountsView {
+    /// Why it is or is not delivering: flowing, caught up, no workers, ...
     state: &'static str,
-    ready: Option<u64>,
-    in_flight: Option<u64>,
-    delayed: Option<u64>,
-    dead_lettering: Option<u64>,
-    stuck: Option<u64>,
-    acknowledged: Option<u64>,
-    expired: Option<u64>,
-    dead_lettered: Option<u64>,
-    dropped: Option<u64>,
-    purged: Option<u64>,
-    filtered: Option<u64>,
-    unexamined: Option<u64>,
-    finished: Option<u64>,
-    waiting_dead_letters: Option<u64>,
-}
-
-#[derive(Serialize)]
-struct PartitionView {
-    partition: u32,
     #[serde(flatten)]
     counts: CountsView,
+}
+
+/// The counts are null if no leader responded.
+#[derive(Serialize)]
+struct QueuePartitionView {
+    partition: u32,
+    #[serde(flatten)]
+    counts: QueueCountsView,
+    /// The unfinished message that holds back others.
     blocking_offset: Option<i64>,
     delayed_until_ms: Option<i64>,
     oldest_timestamp_ms: Option<i64>,
-}
-
-#[derive(Serialize)]
-struct WorkerView {
-    name: String,
-    in_flight: u64,
 }
 
 impl From<Option<v1::Queue>> for DefinitionView {
@@ -129,31 +118,16 @@ impl From<Option<v1::Queue>> for DefinitionView {
     }
 }
 
-impl CountsView {
+impl QueueCountsView {
     fn new(
         state: v1::QueuePartitionState,
         counts: Option<v1::QueueCounts>,
         outcomes: Option<v1::QueueOutcomes>,
     ) -> Self {
         let counts = counts.filter(|_| state != v1::QueuePartitionState::LeaderMissing);
-        let outcomes = counts.and(outcomes);
-        Self {
-            state: state_name(state),
-            ready: counts.map(|it| it.ready),
-            in_flight: counts.map(|it| it.in_flight),
-            delayed: counts.map(|it| it.delayed),
-            dead_lettering: counts.map(|it| it.dead_lettering),
-            stuck: counts.map(|it| it.stuck),
-            acknowledged: outcomes.map(|it| it.succeeded),
-            expired: counts.map(|it| it.expired),
-            dead_lettered: counts.map(|it| it.dead_lettered),
-            dropped: counts.map(|it| it.dropped),
-            purged: outcomes.map(|it| it.purged),
-            filtered: outcomes.map(|it| it.filtered),
-            unexamined: outcomes.map(|it| it.unexamined),
-            finished: counts.map(|it| it.acknowledged),
-            waiting_dead_letters: outcomes.and_then(|it| it.waiting_letters),
-        }
+        let waiting_letters = counts.and(outcomes).and_then(|outcomes| outcomes.waiting_letters);
+        let counts = counts.map(|counts| QueueCounts::from_wire(counts, outcomes));
+        Self { state: state_name(state), counts: CountsView::new(counts, waiting_letters) }
     }
 
     fn totals(summary: &v1::QueueSummary, outcomes: Option<v1::QueueOutcomes>) -> Self {
@@ -165,19 +139,19 @@ impl CountsView {
     }
 }
 
-impl From<v1::QueueStatus> for ListedView {
+impl From<v1::QueueStatus> for QueueDefinitionView {
     fn from(v1::QueueStatus { summary, outcomes }: v1::QueueStatus) -> Self {
         let summary = summary.unwrap_or_default();
-        let totals = outcomes.is_some().then(|| CountsView::totals(&summary, outcomes));
+        let totals = outcomes.is_some().then(|| QueueCountsView::totals(&summary, outcomes));
         Self { definition: summary.queue.into(), totals }
     }
 }
 
-impl From<(&v1::QueuePartition, v1::QueueOutcomes)> for PartitionView {
+impl From<(&v1::QueuePartition, v1::QueueOutcomes)> for QueuePartitionView {
     fn from((partition, outcomes): (&v1::QueuePartition, v1::QueueOutcomes)) -> Self {
         Self {
             partition: partition.partition,
-            counts: CountsView::new(partition.state(), partition.counts, Some(outcomes)),
+            counts: QueueCountsView::new(partition.state(), partition.counts, Some(outcomes)),
             blocking_offset: partition.blocking_offset,
             delayed_until_ms: partition.delayed_until_ms,
             oldest_timestamp_ms: partition.oldest_timestamp_ms,
@@ -200,7 +174,7 @@ pub(super) async fn list(
     };
     let request = v1::SearchQueuesRequest { text: text("search"), list: Some(request) };
     let page = web.service.queues().search(&caller.principal, request).await?;
-    let queues: Vec<ListedView> = page.queues.into_iter().map(Into::into).collect();
+    let queues: Vec<QueueDefinitionView> = page.queues.into_iter().map(Into::into).collect();
     let next = queues.last().filter(|_| page.has_more).map(|last| last.definition.name.clone());
     Ok(Json(QueueListView { queues, next }).into_response())
 }
@@ -224,10 +198,10 @@ pub(super) async fn describe(
         let found = web.service.groups().holds(&caller.principal, &definition.topic, None).await;
         holds = found.unwrap_or_default();
     }
-    let worker = |v1::QueueWorker { name, in_flight }| WorkerView { name, in_flight };
+    let worker = |v1::QueueWorker { name, in_flight }| QueueWorkerView { name, in_flight };
     let view = QueueView {
         definition,
-        totals: CountsView::totals(&status.summary.unwrap_or_default(), status.outcomes),
+        totals: QueueCountsView::totals(&status.summary.unwrap_or_default(), status.outcomes),
         partitions: partitions.iter().zip(described.outcomes).map(Into::into).collect(),
         held_by: holds.iter().map(Into::into).collect(),
         workers: workers.into_iter().map(worker).collect(),
@@ -243,7 +217,7 @@ pub(super) async fn create(
     web.check_writable()?;
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
-    let body: CreateRequest = web.read_json(&head.headers, body).await?;
+    let body: QueueSpec = web.read_json(&head.headers, body).await?;
     let name = utf8_percent_encode(&body.name, URL_ENCODE_SET).to_string();
     let request = v1::QueueServiceCreateRequest {
         name: body.name,
@@ -270,7 +244,7 @@ pub(super) async fn change(
     web.check_writable()?;
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
-    let body: ChangeRequest = web.read_json(&head.headers, body).await?;
+    let body: QueueChange = web.read_json(&head.headers, body).await?;
     let (set, unset) = (settings(&body.settings)?, null_keys(&body.settings));
     let request = v1::QueueServiceUpdateRequest { name, set, unset, validate_only: false };
     let queue = web.service.queues().update(&caller.principal, request).await?.queue;

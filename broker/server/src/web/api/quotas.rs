@@ -17,16 +17,18 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 #[derive(Serialize)]
-struct QuotaListView {
-    quotas: Vec<Quota>,
+pub(super) struct QuotaListView {
+    quotas: Vec<QuotaView>,
 }
 
-/// A quota in requests and responses. A limit that is not set is null here, and 0 in the service.
+/// A quota. A limit that is not set is null.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Quota {
+pub(super) struct QuotaView {
+    /// `*` is the default for every user; empty is any user.
     #[serde(default)]
     user: String,
+    /// `*` is the default for every client ID; empty is any client ID.
     #[serde(default)]
     client_id: String,
     publish_bytes_per_s: Option<NonZeroU64>,
@@ -42,7 +44,7 @@ pub(super) async fn list(
 ) -> Result<Response, HttpError> {
     Parameters::read(query(&uri), &[])?;
     let stored = web.service.quotas().list(&caller.principal)?;
-    let quotas = stored.iter().map(|(client_id, quota)| Quota {
+    let quotas = stored.iter().map(|(client_id, quota)| QuotaView {
         user: quota.user.clone(),
         client_id: client_id.to_owned(),
         publish_bytes_per_s: NonZeroU64::new(quota.publish_bytes_per_s),
@@ -59,7 +61,8 @@ pub(super) async fn replace(
     caller: Caller,
     request: Request,
 ) -> Result<StatusCode, HttpError> {
-    let quota: Quota = web.read_change(request).await?;
+    let quota: QuotaView = web.read_change(request).await?;
+    // The service takes 0 for a limit that is not set.
     let stored = |limit: Option<NonZeroU64>| Some(limit.map_or(0, NonZeroU64::get));
     let change = AlterQuota {
         user: quota.user,

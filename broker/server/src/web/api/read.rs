@@ -21,7 +21,7 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::positions::{self, StartPosition};
 use crate::web::streams::LAST_EVENT_ID;
-use crate::web::views::{EventFormat, EventView, HoldView, PageView, ResetView};
+use crate::web::views::{EventFormat, EventView, HoldView, OffsetJumpView, PageView};
 use crate::web::{Web, json};
 
 const STREAM_PARAMETERS: [&str; 7] =
@@ -124,7 +124,8 @@ async fn page(
         false => Vec::new(),
     };
     let events = page.records.iter().map(|(at, it)| EventView::new(format, &page.cursor, *at, it));
-    let lost = page.lost.iter().map(|&(partition, from, to)| ResetView { partition, from, to });
+    let lost =
+        page.lost.iter().map(|&(partition, from, to)| OffsetJumpView { partition, from, to });
     let view = PageView {
         events: events.collect(),
         next: positions::format_cursor(&page.cursor),
@@ -142,12 +143,11 @@ async fn page(
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
-/// The body of a commit request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct CommitRequest {
+pub(super) struct GroupCommit {
     group: String,
-    /// A page's `next`, or the id of the last event.
+    /// The `next` of a fully processed page, or the id of the last processed event.
     next: String,
 }
 
@@ -160,7 +160,7 @@ pub(super) async fn commit(
 ) -> Result<StatusCode, HttpError> {
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
-    let commit_request: CommitRequest = web.read_json(&head.headers, body).await?;
+    let commit_request: GroupCommit = web.read_json(&head.headers, body).await?;
     let cursor = positions::parse_cursor(&topic, &commit_request.next);
     let cursor = cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"))?;
     web.service.offsets().commit_cursor(&caller.principal, &commit_request.group, &cursor).await?;

@@ -7,14 +7,13 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::schedule::{generated_id, listed_state, state_name};
+use highwater_proto::schedule::{generated_id, listed_state};
 use highwater_proto::v1::new_schedule::Time;
 use highwater_proto::v1::recurrence::Rule;
+use highwater_proto::views::schedule::{ScheduleDetailView, ScheduleView, ScheduledEventView};
 use highwater_proto::{duration, timestamp, v1};
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use super::conditions::EXPECTED_OFFSET;
 use super::listing::page_size;
@@ -25,77 +24,17 @@ use crate::web::caller::{Caller, PathParams};
 use crate::web::cloud_events::Records;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::views::{Text, embeddable_json};
+use crate::web::views::embeddable_json;
 use crate::web::{Web, positions};
 
 const LIST_PARAMETERS: [&str; 7] =
     ["topic", "prefix", "user", "state", "only_recurring", "from", "max"];
 
 #[derive(Serialize)]
-struct ScheduleView {
-    id: String,
-    topic: String,
-    partition: Option<u32>,
-    at_ms: i64,
-    state: &'static str,
-    error: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    recurring: Option<RecurringView>,
-}
-
-#[derive(Serialize)]
-struct RecurringView {
-    every_ms: Option<u64>,
-    cron: Option<String>,
-    time_zone: Option<String>,
-    catch_up_ms: Option<u64>,
-    next_at_ms: Vec<i64>,
-    last_at_ms: Option<i64>,
-}
-
-impl From<v1::RecurrenceStatus> for RecurringView {
-    fn from(
-        v1::RecurrenceStatus { recurrence, next_at_ms, last_at_ms }: v1::RecurrenceStatus,
-    ) -> Self {
-        let v1::Recurrence { rule, time_zone, catch_up_ms } = recurrence.unwrap_or_default();
-        let (every_ms, cron, time_zone) = match rule {
-            Some(Rule::EveryMs(ms)) => (Some(ms), None, None),
-            Some(Rule::Cron(cron)) => (None, Some(cron), Some(time_zone)),
-            None => (None, None, None),
-        };
-        Self { every_ms, cron, time_zone, catch_up_ms, next_at_ms, last_at_ms }
-    }
-}
-
-impl ScheduleView {
-    fn new(schedule: v1::Schedule, recurring: Option<v1::RecurrenceStatus>) -> Self {
-        let state = state_name(schedule.state());
-        let v1::Schedule { id, topic, partition, at_ms, error, .. } = schedule;
-        let error = Some(error).filter(|it| !it.is_empty());
-        Self { id, topic, partition, at_ms, state, error, recurring: recurring.map(Into::into) }
-    }
-}
-
-#[derive(Serialize)]
-struct ScheduleDetailView<'a> {
-    #[serde(flatten)]
-    schedule: ScheduleView,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    event: Option<ScheduledEventView<'a>>,
-}
-
-#[derive(Serialize)]
-struct ScheduledEventView<'a> {
-    key: Option<Text<'a>>,
-    value: Option<Text<'a>>,
-    headers: Vec<Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    decoded_value: Option<&'a RawValue>,
-}
-
-#[derive(Serialize)]
-struct ScheduleListView {
+pub(super) struct ScheduleListView {
     schedules: Vec<ScheduleView>,
+    /// The value of `from` for the next page, or null after the last. A filtered page can be empty
+    /// before that.
     next: Option<String>,
 }
 
@@ -236,7 +175,7 @@ impl Deferral {
                 };
                 let v1::DeclareScheduleResponse { schedule, recurring, .. } =
                     permit.declare_schedule(request).await?;
-                return Ok(vec![ScheduleView::new(schedule.unwrap_or_default(), recurring)]);
+                return Ok(vec![ScheduleView::new(&schedule.unwrap_or_default(), recurring)]);
             }
         };
         let schedules = records.into_iter().zip(1..).map(|((partition, record), number)| {
@@ -245,7 +184,7 @@ impl Deferral {
             v1::NewSchedule { id, time: Some(time), partition, record: Some(record) }
         });
         let stored = permit.schedule(schedules.collect(), request_id).await?;
-        Ok(stored.into_iter().map(|it| ScheduleView::new(it, None)).collect())
+        Ok(stored.iter().map(|it| ScheduleView::new(it, None)).collect())
     }
 }
 
@@ -274,7 +213,7 @@ pub(super) async fn list(
     let schedules = page
         .schedules
         .into_iter()
-        .filter_map(|it| Some(ScheduleView::new(it.schedule?, it.recurring)))
+        .filter_map(|it| Some(ScheduleView::new(&it.schedule?, it.recurring)))
         .collect();
     let next = Some(page.next_page_token).filter(|token| !token.is_empty());
     Ok(Json(ScheduleListView { schedules, next }).into_response())
@@ -288,15 +227,10 @@ pub(super) async fn describe(
 ) -> Result<Response, HttpError> {
     Parameters::read(query(&uri), &[])?;
     let detail = web.service.schedules().get(&caller.principal, &id, None).await?;
-    let header =
-        |it: &v1::Header| json!({ "key": it.key, "value": it.value.as_ref().map(Text::from) });
-    let event = detail.schedule.record.as_ref().map(|record| ScheduledEventView {
-        key: record.key.as_ref().map(Text::from),
-        value: record.value.as_ref().map(Text::from),
-        headers: record.headers.iter().map(header).collect(),
-        decoded_value: detail.decoded_value().and_then(|json| embeddable_json(json.as_bytes())),
-    });
-    let schedule = ScheduleView::new(detail.schedule.clone(), detail.recurring.clone());
+    let decoded_value = detail.decoded_value().and_then(|json| embeddable_json(json.as_bytes()));
+    let record = detail.schedule.record.as_ref();
+    let event = record.map(|record| ScheduledEventView::new(record, decoded_value));
+    let schedule = ScheduleView::new(&detail.schedule, detail.recurring.clone());
     Ok(Json(ScheduleDetailView { schedule, event }).into_response())
 }
 
@@ -309,5 +243,5 @@ pub(super) async fn cancel(
     Parameters::read(query(&uri), &[])?;
     let request = v1::ScheduleServiceCancelRequest { id, ..Default::default() };
     let cancelled = web.service.schedules().cancel(&caller.principal, request, None).await?;
-    Ok(Json(ScheduleView::new(cancelled, None)).into_response())
+    Ok(Json(ScheduleView::new(&cancelled, None)).into_response())
 }

@@ -10,6 +10,7 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use highwater_proto::v1;
+use highwater_proto::views::topic::TopicSummaryView;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -27,9 +28,11 @@ const DELETE_RECORDS: &str = "delete_records";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct CreateRequest {
+pub(super) struct TopicSpec {
     name: String,
+    /// Default: topics.default_partitions.
     partitions: Option<NonZeroU32>,
+    /// Default: topics.default_replication_factor.
     replication_factor: Option<NonZeroU32>,
     #[serde(default)]
     config: BTreeMap<String, Value>,
@@ -38,7 +41,8 @@ struct CreateRequest {
 /// A JSON merge patch (RFC 7396): absent fields stay, and a `null` setting returns to its default.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ChangeRequest {
+pub(super) struct TopicChange {
+    /// The new count, which can only grow. Keys may then map to other partitions.
     partitions: Option<NonZeroU32>,
     replication_factor: Option<NonZeroU32>,
     #[serde(default)]
@@ -46,32 +50,29 @@ struct ChangeRequest {
 }
 
 #[derive(Serialize)]
-struct TopicListView {
-    topics: Vec<SummaryView>,
+pub(super) struct TopicListView {
+    topics: Vec<TopicSummaryView>,
+    /// The value of `from` for the next page; null on the last.
     next: Option<String>,
 }
 
 #[derive(Serialize)]
-struct SummaryView {
-    name: String,
-    id: String,
-    partitions: u32,
-    replication_factor: u32,
-    config: BTreeMap<String, String>,
-}
-
-#[derive(Serialize)]
-struct TopicView {
+pub(super) struct TopicView {
     name: String,
     id: String,
     replication_factor: u32,
     partitions: Vec<PartitionView>,
+    /// All settings, with their defaults; empty if the caller may not see them.
     config: BTreeMap<String, String>,
-    /// The mirror that makes the topic read-only.
+    /// Only while a mirror makes the topic read-only.
     #[serde(skip_serializing_if = "Option::is_none")]
     mirror: Option<String>,
+    /// Only after a change that needs attention, such as new partitions under an ordered queue.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
+/// What only the leader knows is null if no leader responded.
 #[derive(Serialize)]
 struct PartitionView {
     partition: u32,
@@ -79,27 +80,28 @@ struct PartitionView {
     leader: Option<u64>,
     epoch: u64,
     replicas: Vec<u64>,
-    /// Null if no leader responded, as are the fields below.
     in_sync: Option<Vec<u64>>,
     log_start_offset: Option<i64>,
     high_watermark: Option<i64>,
     size_bytes: Option<u64>,
+    /// Earlier offsets are only in the object store.
     local_start_offset: Option<i64>,
     remote_bytes: Option<u64>,
-}
-
-impl From<v1::TopicSummary> for SummaryView {
-    fn from(topic: v1::TopicSummary) -> Self {
-        let v1::TopicSummary { name, id, partitions, replication_factor, config } = topic;
-        Self { name, id, partitions, replication_factor, config }
-    }
 }
 
 impl From<v1::Topic> for TopicView {
     fn from(topic: v1::Topic) -> Self {
         let v1::Topic { name, id, partitions, config, replication_factor } = topic;
         let partitions = partitions.into_iter().map(PartitionView::from).collect();
-        Self { name, id, replication_factor, partitions, config, mirror: None }
+        Self {
+            name,
+            id,
+            replication_factor,
+            partitions,
+            config,
+            mirror: None,
+            warnings: Vec::new(),
+        }
     }
 }
 
@@ -129,14 +131,6 @@ impl From<v1::Partition> for PartitionView {
     }
 }
 
-#[derive(Serialize)]
-struct ChangedTopicView {
-    #[serde(flatten)]
-    topic: TopicView,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
-}
-
 pub(super) async fn list(
     State(web): State<Arc<Web>>,
     caller: Caller,
@@ -146,7 +140,7 @@ pub(super) async fn list(
     let selection = Selection::read(&parameters)?;
     let topics = web.service.topics().list(&caller.principal, parameters.boolean("internal")?)?;
     let (topics, next) = selection.page(topics, |topic| &topic.name);
-    let topics = topics.into_iter().map(SummaryView::from).collect();
+    let topics = topics.into_iter().map(TopicSummaryView::from).collect();
     Ok(Json(TopicListView { topics, next }).into_response())
 }
 
@@ -184,7 +178,7 @@ pub(super) async fn create(
     web.check_writable()?;
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
-    let CreateRequest { name, partitions, replication_factor, config } =
+    let TopicSpec { name, partitions, replication_factor, config } =
         web.read_json(&head.headers, body).await?;
     topic_config::check_names(&null_keys(&config))?;
     let request = v1::TopicServiceCreateRequest {
@@ -210,7 +204,7 @@ pub(super) async fn change(
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &[DELETE_RECORDS])?;
     let may_delete_records = parameters.boolean(DELETE_RECORDS)?;
-    let ChangeRequest { partitions, replication_factor, config } =
+    let TopicChange { partitions, replication_factor, config } =
         web.read_json(&head.headers, body).await?;
     let (service, principal) = (&web.service, &caller.principal);
     let replication = replication_factor.map(|factor| v1::SetReplicationFactorRequest {
@@ -253,7 +247,7 @@ pub(super) async fn change(
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let topic = view(&web, &caller, &name).await?;
-    Ok(Json(ChangedTopicView { topic, warnings }).into_response())
+    Ok(Json(TopicView { warnings, ..topic }).into_response())
 }
 
 pub(super) async fn delete(

@@ -9,6 +9,9 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use highwater_proto::v1;
+use highwater_proto::views::transaction::{
+    AbortOutcomeView, TransactionSummaryView, TransactionView,
+};
 use serde::Serialize;
 
 use super::listing::page_size;
@@ -17,62 +20,12 @@ use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::views::transaction_state;
 
 #[derive(Serialize)]
-struct TransactionListView<'a> {
-    transactions: Vec<SummaryView<'a>>,
-    next: Option<&'a str>,
-}
-
-#[derive(Serialize)]
-struct SummaryView<'a> {
-    name: &'a str,
-    state: &'static str,
-    producer_id: i64,
-    producer_epoch: u32,
-    timeout_ms: u32,
-    /// Null unless the transaction is open, like `open_ms`.
-    started_at_ms: Option<i64>,
-    open_ms: Option<u64>,
-    partition_count: u32,
-    coordinator: u64,
-}
-
-#[derive(Serialize)]
-struct TransactionView<'a> {
-    #[serde(flatten)]
-    summary: SummaryView<'a>,
-    partitions: Vec<ParticipantView<'a>>,
-}
-
-#[derive(Serialize)]
-struct ParticipantView<'a> {
-    topic: &'a str,
-    partition: u32,
-}
-
-#[derive(Serialize)]
-struct AbortView {
-    name: String,
-    aborted: bool,
-}
-
-impl<'a> From<&'a v1::TransactionDescription> for SummaryView<'a> {
-    fn from(transaction: &'a v1::TransactionDescription) -> Self {
-        let producer = transaction.producer.unwrap_or_default();
-        Self {
-            name: &transaction.name,
-            state: transaction_state(transaction.state()),
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            timeout_ms: transaction.timeout_ms,
-            started_at_ms: transaction.started_at_ms,
-            open_ms: transaction.open_ms,
-            partition_count: transaction.partition_count,
-            coordinator: transaction.coordinator_node_id,
-        }
-    }
+pub(super) struct TransactionListView {
+    transactions: Vec<TransactionSummaryView>,
+    /// The value of `from` for the next page; null on the last.
+    next: Option<String>,
 }
 
 pub(super) async fn list(
@@ -89,10 +42,9 @@ pub(super) async fn list(
         ..Default::default()
     };
     let page = web.service.transactions().list(&caller.principal, request, None).await?;
-    let view = TransactionListView {
-        transactions: page.transactions.iter().map(SummaryView::from).collect(),
-        next: page.transactions.last().filter(|_| page.has_more).map(|last| last.name.as_str()),
-    };
+    let next = page.transactions.last().filter(|_| page.has_more).map(|last| last.name.clone());
+    let views = page.transactions.into_iter().map(TransactionView::from);
+    let view = TransactionListView { transactions: views.map(|view| view.summary).collect(), next };
     Ok(Json(view).into_response())
 }
 
@@ -104,11 +56,7 @@ pub(super) async fn describe(
 ) -> Result<Response, HttpError> {
     Parameters::read(query(&uri), &[])?;
     let transaction = web.service.transactions().describe(&caller.principal, &name, None).await?;
-    let partitions = transaction.partitions.iter();
-    let partitions = partitions
-        .map(|it| ParticipantView { topic: &it.topic, partition: it.partition })
-        .collect();
-    Ok(Json(TransactionView { summary: (&transaction).into(), partitions }).into_response())
+    Ok(Json(TransactionView::from(transaction)).into_response())
 }
 
 /// Aborts a name's open transaction. With `started_at_ms`, it never aborts a later one.
@@ -130,5 +78,5 @@ pub(super) async fn abort(
         v1::TransactionServiceAbortRequest { name: name.clone(), producer: None, started_at_ms };
     let aborted =
         web.service.transactions().abort(&caller.principal, request, None).await?.was_open;
-    Ok(Json(AbortView { name, aborted }).into_response())
+    Ok(Json(AbortOutcomeView { name, aborted }).into_response())
 }

@@ -19,18 +19,20 @@ const CONCURRENCY: usize = 16;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct TrimRequest {
+pub(super) struct TopicTrim {
+    /// The first event to keep: an offset, @TIME, or end to delete all.
     before: String,
+    /// Default: all. Required with an offset, unless there is only one.
     partition: Option<u32>,
 }
 
 #[derive(Serialize)]
-struct TrimView {
-    partitions: Vec<PartitionView>,
+pub(super) struct TrimOutcomeView {
+    partitions: Vec<TrimmedPartitionView>,
 }
 
 #[derive(Serialize)]
-struct PartitionView {
+struct TrimmedPartitionView {
     partition: u32,
     log_start_offset: i64,
 }
@@ -41,7 +43,7 @@ pub(super) async fn trim(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let TrimRequest { before, partition } = web.read_change(request).await?;
+    let TopicTrim { before, partition } = web.read_change(request).await?;
     let (service, principal) = (&web.service, &caller.principal);
     let now_ms = service.clock.wall_ms();
     let to = positions::parse_position("before", &before, now_ms)?
@@ -64,13 +66,13 @@ pub(super) async fn trim(
         async move {
             let log_start_offset =
                 service.topics().trim(principal, &request).await?.log_start_offset;
-            Ok::<_, CallError>(PartitionView { partition, log_start_offset })
+            Ok::<_, CallError>(TrimmedPartitionView { partition, log_start_offset })
         }
     });
     let outcomes: Vec<_> = trims.buffered(CONCURRENCY).collect().boxed().await;
     let trimmed = outcomes.iter().flatten().count();
     match outcomes.into_iter().collect::<Result<_, _>>().map_err(HttpError::from) {
-        Ok(partitions) => Ok(Json(TrimView { partitions }).into_response()),
+        Ok(partitions) => Ok(Json(TrimOutcomeView { partitions }).into_response()),
         Err(error) if trimmed == 0 => Err(error),
         Err(error) => {
             Err(error.after(&format!("only {trimmed} of {count} partitions were trimmed")))

@@ -8,6 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use highwater_proto::permission::ResourceType;
+use highwater_proto::views::access::{CreatedKeyView, KeySummaryView, UserView};
 use highwater_proto::{duration, v1};
 use serde::{Deserialize, Serialize};
 
@@ -21,23 +22,27 @@ use crate::web::parameters::Parameters;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct CreateRequest {
+pub(super) struct UserSpec {
     name: String,
+    /// 8 to 1,024 bytes.
     password: Option<String>,
+    /// Permissions, such as `publish topic orders` or `see cluster`.
     #[serde(default)]
     rights: Vec<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ChangeRequest {
+pub(super) struct UserChange {
+    /// 8 to 1,024 bytes.
     password: String,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct PermissionRequest {
+pub(super) struct PermissionChange {
     action: PermissionAction,
+    /// A permission, such as `publish topic orders` or `see cluster`.
     right: String,
 }
 
@@ -50,53 +55,30 @@ enum PermissionAction {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct KeyRequest {
+pub(super) struct KeySpec {
+    /// A duration, such as 90d. Default: never.
     expires: Option<String>,
 }
 
 #[derive(Serialize)]
-struct UserListView {
+pub(super) struct UserListView {
     users: Vec<UserView>,
+    /// The value of `from` for the next page; null on the last.
     next: Option<String>,
 }
 
-#[derive(Serialize)]
-struct UserView {
-    name: String,
-    has_password: bool,
-    keys: Vec<KeyView>,
-    rights: Vec<String>,
-    /// ACL rules that no permission expresses.
-    other_rights: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct KeyView {
-    id: String,
-    created_at_ms: i64,
-    expires_at_ms: Option<i64>,
-}
-
-#[derive(Serialize)]
-struct CreatedKeyView {
-    id: String,
-    key: String,
-}
-
-impl From<v1::User> for UserView {
-    fn from(user: v1::User) -> Self {
-        let keys = user.keys.into_iter().map(|key| KeyView {
-            id: key.id,
-            created_at_ms: key.created_at_ms,
-            expires_at_ms: Some(key.expires_at_ms).filter(|ms| *ms != 0),
-        });
-        Self {
-            name: user.name,
-            has_password: user.has_password,
-            keys: keys.collect(),
-            rights: user.rights.iter().map(format_permission).collect(),
-            other_rights: user.other_rights,
-        }
+fn user_view(user: v1::User) -> UserView {
+    let keys = user.keys.into_iter().map(|key| KeySummaryView {
+        id: key.id,
+        created_at_ms: key.created_at_ms,
+        expires_at_ms: Some(key.expires_at_ms).filter(|ms| *ms != 0),
+    });
+    UserView {
+        name: user.name,
+        has_password: user.has_password,
+        keys: keys.collect(),
+        rights: user.rights.iter().map(format_permission).collect(),
+        other_rights: user.other_rights,
     }
 }
 
@@ -109,7 +91,7 @@ pub(super) async fn list(
     let selection = Selection::read(&parameters)?;
     let users = web.service.access().users(&caller.principal)?;
     let (users, next) = selection.page(users, |user| &user.name);
-    let users = users.into_iter().map(UserView::from).collect();
+    let users = users.into_iter().map(user_view).collect();
     Ok(Json(UserListView { users, next }).into_response())
 }
 
@@ -123,7 +105,7 @@ pub(super) async fn describe(
     let (user, _) = web.service.access().user(&caller.principal, &name)?.ok_or_else(|| {
         HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", format!("there is no user '{name}'"))
     })?;
-    Ok(Json(UserView::from(user)).into_response())
+    Ok(Json(user_view(user)).into_response())
 }
 
 pub(super) async fn create(
@@ -131,7 +113,7 @@ pub(super) async fn create(
     caller: Caller,
     request: Request,
 ) -> Result<StatusCode, HttpError> {
-    let CreateRequest { name, password, rights } = web.read_change(request).await?;
+    let UserSpec { name, password, rights } = web.read_change(request).await?;
     let rights =
         rights.iter().map(|it| parse_permission("rights", it)).collect::<Result<_, _>>()?;
     let password = password.map(non_empty_password).transpose()?.unwrap_or_default();
@@ -146,7 +128,7 @@ pub(super) async fn change(
     caller: Caller,
     request: Request,
 ) -> Result<StatusCode, HttpError> {
-    let ChangeRequest { password } = web.read_change(request).await?;
+    let UserChange { password } = web.read_change(request).await?;
     let password = non_empty_password(password)?;
     let request = v1::PutUserRequest { name, password, ..Default::default() };
     web.service.access().put_user(&caller.principal, request).await?;
@@ -171,7 +153,7 @@ pub(super) async fn change_permission(
     caller: Caller,
     request: Request,
 ) -> Result<StatusCode, HttpError> {
-    let PermissionRequest { action, right } = web.read_change(request).await?;
+    let PermissionChange { action, right } = web.read_change(request).await?;
     let permission = parse_permission("right", &right)?;
     let is_revoked = action == PermissionAction::Revoke;
     web.service.access().change_right(&caller.principal, &name, &permission, is_revoked).await?;
@@ -184,7 +166,7 @@ pub(super) async fn create_key(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let KeyRequest { expires } = web.read_change(request).await?;
+    let KeySpec { expires } = web.read_change(request).await?;
     let lifetime_ms = expires.as_deref().map(parse_lifetime_ms).transpose()?.unwrap_or(0);
     let v1::CreateKeyResponse { id, key } =
         web.service.access().create_key(&caller.principal, &name, lifetime_ms).await?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use highwater_proto::v1;
+use highwater_proto::views::transaction::transaction_state;
 use maud::{Markup, html};
 
 use super::transaction::{open_for, path, timeout};
@@ -18,7 +19,6 @@ use crate::web::console::ui::form::Form;
 use crate::web::console::ui::text::{number, url_encode};
 use crate::web::console::{PageResult, head, table};
 use crate::web::parameters::Parameters;
-use crate::web::views::transaction_state;
 
 const NAMES_PER_PAGE: u32 = 25;
 /// The most open transactions that the first page lists.

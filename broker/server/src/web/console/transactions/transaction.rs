@@ -7,6 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use highwater_proto::v1::{self, TransactionState};
+use highwater_proto::views::transaction::transaction_state;
 use maud::{Markup, html};
 
 use crate::service::Action;
@@ -18,7 +19,6 @@ use crate::web::console::ui::paths;
 use crate::web::console::ui::text::{count, duration, shell_quote, timestamp, url_encode};
 use crate::web::console::{PageResult, command, done, head, redirect, table};
 use crate::web::http_error::HttpError;
-use crate::web::views::transaction_state;
 
 const OUTCOMES: [(&str, &str); 2] = [
     ("aborted", "The transaction was aborted."),

@@ -1,0 +1,27 @@
+//! The JSON views that the HTTP API and `broker-cli -o json` have in common.
+//!
+//! Scripts depend on the keys and their types, so keys may be added but never changed or removed.
+//! The hidden modules are only for the broker and the CLI; `highwater-client` re-exports the types
+//! of the others.
+
+#[doc(hidden)]
+pub mod access;
+pub mod inspection;
+pub mod mirror;
+#[doc(hidden)]
+pub mod queue;
+#[doc(hidden)]
+pub mod record;
+#[doc(hidden)]
+pub mod schedule;
+#[doc(hidden)]
+pub mod service;
+#[doc(hidden)]
+pub mod topic;
+#[doc(hidden)]
+pub mod transaction;
+
+/// Returns `None` for an empty string, which stands for an absent one in a protobuf message.
+fn non_empty(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}

@@ -1,8 +1,8 @@
 //! The JSON views that the HTTP API and `broker-cli -o json` have in common.
 //!
 //! Scripts depend on the keys and their types, so keys may be added but never changed or removed.
-//! The hidden modules are only for the broker and the CLI; `highwater-client` re-exports the types
-//! of the others.
+//! The doc comments of the views are the descriptions in the OpenAPI document. The hidden modules
+//! are only for the broker and the CLI; `highwater-client` re-exports the types of the others.
 
 #[doc(hidden)]
 pub mod access;

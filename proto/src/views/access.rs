@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct UserView {
     pub name: String,
     pub has_password: bool,
@@ -14,6 +15,7 @@ pub struct UserView {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct KeySummaryView {
     pub id: String,
     pub created_at_ms: i64,
@@ -22,6 +24,7 @@ pub struct KeySummaryView {
 
 // Not `Debug`, because it holds a secret.
 #[derive(Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct CreatedKeyView {
     pub id: String,
     pub key: String,

@@ -6,6 +6,7 @@ use crate::v1;
 
 /// One thing that needs attention, or that a change would destroy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Finding {
     /// What was found, such as `queue_stuck`. Later versions may add kinds.
@@ -29,6 +30,7 @@ pub struct Finding {
 
 /// What needs attention in a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Attention {
     /// The most urgent kind first, with at most 200 findings of each.
@@ -42,6 +44,7 @@ pub struct Attention {
 
 /// What a change would destroy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct LossPreview {
     /// The direct effect, for people. It starts with a verb, such as `deletes`.

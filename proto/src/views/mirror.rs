@@ -7,6 +7,7 @@ use crate::v1;
 
 /// A mirror and its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Mirror {
     /// Its name, which is that of its source under `mirrors.sources`.
@@ -15,6 +16,7 @@ pub struct Mirror {
     /// attention, or `stopped`.
     pub state: &'static str,
     /// The topics to copy: topic names, or prefixes followed by `*`.
+    #[cfg_attr(feature = "json-schema", schemars(length(min = 1)))]
     pub patterns: Vec<String>,
     /// The source's cluster ID; `None` until the source has responded.
     pub source_cluster_id: Option<String>,
@@ -41,6 +43,7 @@ pub struct Mirror {
 
 /// One topic of a mirror.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct MirroredTopic {
     /// Its name in both clusters.
@@ -61,6 +64,7 @@ pub struct MirroredTopic {
 
 /// One partition of a mirrored topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct MirroredPartition {
     /// Its index.
@@ -73,6 +77,7 @@ pub struct MirroredPartition {
 
 /// Something that a mirror does not copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct MirrorProblem {
     /// `source`, `topic`, `setting`, `group`, `queue` or `schema`.

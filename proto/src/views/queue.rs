@@ -10,6 +10,7 @@ use crate::v1;
 
 /// Numbers of messages, which are all `None` if a leader did not respond.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct CountsView {
     pub ready: Option<u64>,
     pub in_flight: Option<u64>,
@@ -57,18 +58,21 @@ impl CountsView {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct QueueWorkerView {
     pub name: String,
     pub in_flight: u64,
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct ChangedCountView {
     /// The number of messages whose state changed.
     pub count: u64,
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct StuckMessageView {
     pub partition: u32,
     pub offset: i64,
@@ -99,9 +103,11 @@ impl From<v1::UnfinishedMessage> for StuckMessageView {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct BrowsedMessageView {
     #[serde(flatten)]
     pub message: StuckMessageView,
+    #[cfg_attr(feature = "json-schema", schemars(with = "i64"))]
     pub timestamp_ms: Option<i64>,
     #[serde(flatten)]
     pub preview: PreviewView,
@@ -116,6 +122,7 @@ impl From<v1::BrowsedMessage> for BrowsedMessageView {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct DeadLetterView {
     pub partition: u32,
     pub offset: i64,
@@ -153,6 +160,7 @@ impl From<v1::DeadLetter> for DeadLetterView {
 }
 
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct PreviewView {
     /// The first 1,024 bytes, as JSON text if it has a schema. A string if the bytes are UTF-8,
     /// otherwise an object with `base64`; null if absent.

@@ -52,6 +52,22 @@ impl fmt::Display for Text<'_> {
     }
 }
 
+/// Any JSON, because client generators mishandle a choice between types.
+#[cfg(feature = "json-schema")]
+impl schemars::JsonSchema for Text<'_> {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Text".into()
+    }
+
+    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        true.into()
+    }
+}
+
 /// Bytes that are encoded while they are written, so that the only copy is in the output.
 #[derive(Debug)]
 pub struct Base64<'a>(pub Cow<'a, [u8]>);
@@ -63,6 +79,7 @@ impl Serialize for Base64<'_> {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct HeaderView<'a> {
     pub key: &'a str,
     /// A string if the bytes are UTF-8, otherwise an object with `base64`; null if absent.

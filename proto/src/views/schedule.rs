@@ -7,14 +7,24 @@ use super::record::{HeaderView, Text};
 use crate::schedule::{describe_recurrence, state_name};
 use crate::v1::{self, recurrence::Rule};
 
+#[cfg(feature = "json-schema")]
+const STATE_NAMES: [&str; 5] = ["scheduled", "publishing", "failed", "published", "cancelled"];
+
+#[cfg(feature = "json-schema")]
+#[derive(schemars::JsonSchema)]
+pub struct ScheduleId(#[schemars(length(min = 1, max = crate::schedule::ID_BYTES_MAX))] pub String);
+
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct ScheduleView {
+    #[cfg_attr(feature = "json-schema", schemars(with = "ScheduleId"))]
     pub id: String,
     pub topic: String,
     /// Null if it is chosen when the event is due.
     pub partition: Option<u32>,
     /// When the event is due, in milliseconds since 1970.
     pub at_ms: i64,
+    #[cfg_attr(feature = "json-schema", schemars(extend("enum" = STATE_NAMES)))]
     pub state: &'static str,
     /// Why the schedule has failed.
     pub error: Option<String>,
@@ -38,6 +48,7 @@ impl ScheduleView {
 
 /// The rule and the progress of a recurring schedule. Times are in milliseconds since 1970.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct RecurringView {
     /// The rule, for tables.
     #[serde(skip)]
@@ -45,6 +56,7 @@ pub struct RecurringView {
     every_ms: Option<u64>,
     cron: Option<String>,
     time_zone: Option<String>,
+    #[cfg_attr(feature = "json-schema", schemars(with = "u64"))]
     pub catch_up_ms: Option<u64>,
     /// The next three occurrences; none if the schedule has ended.
     pub next_at_ms: Vec<i64>,
@@ -75,6 +87,7 @@ impl From<v1::RecurrenceStatus> for RecurringView {
 
 // `Json` is the type in which the output format embeds JSON.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct ScheduleDetailView<'a, Json> {
     #[serde(flatten)]
     pub schedule: ScheduleView,
@@ -83,6 +96,7 @@ pub struct ScheduleDetailView<'a, Json> {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct ScheduledEventView<'a, Json> {
     /// A string if the bytes are UTF-8, otherwise an object with `base64`; null if absent.
     key: Option<Text<'a>>,

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::v1;
 
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct InstanceView {
     pub service: String,
     pub id: String,

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::v1;
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct TopicSummaryView {
     pub name: String,
     pub id: String,

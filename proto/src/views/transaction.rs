@@ -5,6 +5,17 @@ use serde::Serialize;
 use super::non_empty;
 use crate::v1;
 
+#[cfg(feature = "json-schema")]
+const STATE_NAMES: [&str; 7] = [
+    "empty",
+    "ongoing",
+    "prepare-commit",
+    "prepare-abort",
+    "complete-commit",
+    "complete-abort",
+    "unknown",
+];
+
 /// Returns the name that users see for a transaction's state.
 pub fn transaction_state(state: v1::TransactionState) -> &'static str {
     match state {
@@ -19,8 +30,10 @@ pub fn transaction_state(state: v1::TransactionState) -> &'static str {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct TransactionSummaryView {
     pub name: String,
+    #[cfg_attr(feature = "json-schema", schemars(extend("enum" = STATE_NAMES)))]
     pub state: &'static str,
     pub producer_id: i64,
     pub producer_epoch: u32,
@@ -33,6 +46,7 @@ pub struct TransactionSummaryView {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct TransactionView {
     #[serde(flatten)]
     pub summary: TransactionSummaryView,
@@ -41,6 +55,7 @@ pub struct TransactionView {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct ParticipantView {
     pub topic: String,
     pub partition: u32,
@@ -67,6 +82,7 @@ impl From<v1::TransactionDescription> for TransactionView {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct AbortOutcomeView {
     pub name: String,
     /// Whether this request aborted a transaction.
@@ -76,6 +92,7 @@ pub struct AbortOutcomeView {
 /// The open transaction whose records or offsets the group has to wait for; absent if there is
 /// none.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct BlockingTransactionView {
     /// Its name; null if the caller may not see it, or its coordinator did not respond.
     pub transaction: Option<String>,

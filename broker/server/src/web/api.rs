@@ -1,7 +1,8 @@
 //! The routes of the HTTP API under `/v1`.
 //!
-//! `openapi.json` in this directory describes them and their parameters. The handlers only
-//! translate requests into calls of [`service`](crate::service).
+//! `openapi/paths.json` describes them and their parameters. `api/schemas.rs` derives the schemas
+//! of their bodies from the handlers' types, whose doc comments are therefore published. The
+//! handlers only translate requests into calls of [`service`](crate::service).
 
 mod conditions;
 mod dead_letters;
@@ -20,6 +21,8 @@ mod queues;
 mod quotas;
 mod read;
 mod schedules;
+#[cfg(test)]
+pub(super) mod schemas;
 mod topics;
 mod transactions;
 mod trim;
@@ -156,11 +159,17 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route(OPENAPI_PATH, get(openapi_document))
 }
 
+/// Joins the hand-written and the derived part of the OpenAPI document.
+fn openapi_text() -> String {
+    let schemas = concat!(r#""schemas": "#, include_str!("openapi/generated/schemas.json"));
+    include_str!("openapi/paths.json").replacen(r#""schemas": {}"#, schemas.trim_end(), 1)
+}
+
 /// Serves the OpenAPI document, with the sub-path of a proxy as the server's URL.
 async fn openapi_document(headers: HeaderMap) -> Response {
     let prefix = Some(forwarded::prefix(&headers)).filter(|prefix| !prefix.is_empty());
     let server = format!(r#""url": {}"#, serde_json::Value::from(prefix.unwrap_or("/")));
-    let document = include_str!("openapi.json").replacen(r#""url": "/""#, &server, 1);
+    let document = openapi_text().replacen(r#""url": "/""#, &server, 1);
     ([(header::CONTENT_TYPE, "application/json")], document).into_response()
 }
 

@@ -113,6 +113,7 @@ fn cause(error: &serde_json::Error) -> String {
 
 /// An event with its key and headers. Events that were read have this form too.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "BatchEvent"))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Envelope<'a> {
     /// A string is stored as UTF-8, {"base64": ...} as its bytes, null as absent, and other JSON as
@@ -124,10 +125,12 @@ pub(super) struct Envelope<'a> {
     #[serde(borrow)]
     value: &'a RawValue,
     /// json, text or base64. json stores a string or null as JSON too.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     value_format: Option<ValueFormat>,
     /// An object of names and values, or an array of objects with `key` and `value`. Values are
     /// stored like the event's key.
     #[serde(borrow)]
+    #[cfg_attr(test, schemars(with = "Option<serde_json::Value>"))]
     headers: Option<Headers<'a>>,
     partition: Option<u32>,
     /// Default: the broker's clock.
@@ -138,6 +141,7 @@ pub(super) struct Envelope<'a> {
     topic: Option<String>,
     /// Ignored, so that an event which was read is published with its stored bytes.
     #[serde(rename = "decoded")]
+    #[cfg_attr(test, schemars(with = "Option<serde_json::Value>"))]
     _decoded: Option<IgnoredAny>,
 }
 

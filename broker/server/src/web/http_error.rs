@@ -12,6 +12,7 @@ use crate::service::{CallError, PublishError, error_details, is_transient_error}
 
 /// An error as sent to the client. Programs branch on `reason`; `detail` is human-readable.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Problem"))]
 pub(super) struct HttpError {
     title: &'static str,
     status: u16,
@@ -26,6 +27,7 @@ pub(super) struct HttpError {
     index: Option<u32>,
     // Additional fields that depend on the reason.
     #[serde(flatten)]
+    #[cfg_attr(test, schemars(with = "super::api::schemas::ProblemExtensions"))]
     extensions: BTreeMap<String, String>,
 }
 

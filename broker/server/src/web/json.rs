@@ -10,6 +10,7 @@ use crate::error::BrokerError;
 
 /// How the field `value` represents a record's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub(super) enum ValueFormat {
     Json,

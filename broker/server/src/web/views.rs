@@ -85,6 +85,7 @@ impl<'a> EventView<'a> {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Event"))]
 pub(super) struct RecordView<'a> {
     topic: &'a str,
     partition: u32,
@@ -94,6 +95,7 @@ pub(super) struct RecordView<'a> {
     key: Option<Text<'a>>,
     /// Like the key, or any JSON if value_format is json. An event whose strings would exceed 30
     /// MiB is always base64.
+    #[cfg_attr(test, schemars(with = "serde_json::Value"))]
     value: Option<Content<'a>>,
     /// Only with format=json, and not for a tombstone.
     // It distinguishes text from a JSON string, and a tombstone from JSON's `null`.
@@ -108,6 +110,7 @@ pub(super) struct RecordView<'a> {
 // They are separate from `key` and `value`, so that an event which was read can be published again
 // with its original bytes.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DecodedView<'a> {
     /// Any JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -203,6 +206,7 @@ pub(super) fn is_too_large_as_text(record: &v1::FetchedRecord) -> bool {
 
 /// The partition and offset of a published record.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct PublishedView {
     partition: u32,
     offset: i64,
@@ -216,6 +220,7 @@ impl From<(u32, i64)> for PublishedView {
 
 /// A jump in a reader's position: forward after retention, or back after a recovery.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct OffsetJumpView {
     pub(super) partition: u32,
     /// The offset that the reader had reached.
@@ -261,7 +266,9 @@ pub(super) struct UnresponsiveInstancesView<'a> {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct PageView<'a> {
+    #[cfg_attr(test, schemars(with = "Vec<RecordView<'static>>"))]
     pub(super) events: Vec<EventView<'a>>,
     /// The value of `from` for the next page.
     pub(super) next: String,
@@ -285,6 +292,7 @@ pub(super) struct HeldView<'a> {
 
 /// An open transaction at which the readers of a partition stop.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct HoldView<'a> {
     partition: u32,
     /// Its name; null if the caller may not see it, or its coordinator did not respond.

@@ -26,6 +26,7 @@ pub(super) struct Source {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "lowercase")]
 enum Action {
     Redrive,
@@ -33,11 +34,14 @@ enum Action {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeadLetterChange {
     action: Action,
     /// PARTITION:OFFSET or PARTITION:FIRST-LAST in the dead-letter topic. Default: all.
+    #[cfg_attr(test, schemars(length(min = 1, max = 1_000)))]
     letters: Option<Vec<String>>,
+    #[cfg_attr(test, schemars(range(max = 10_000)))]
     max: Option<std::num::NonZeroU32>,
     /// Publishes a queue's letter to its topic if the original is gone, or a group's to a compacted
     /// topic, where it replaces a newer value.
@@ -49,10 +53,12 @@ pub(super) struct DeadLetterChange {
     /// The `next` of the previous step.
     from: Option<String>,
     /// Only letters that match.
+    #[cfg_attr(test, schemars(length(min = 1)))]
     filter: Option<String>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct DeadLetterListView {
     letters: Vec<DeadLetterView>,
     /// On the first page: the number of all waiting letters, if it is known.
@@ -63,6 +69,7 @@ pub(super) struct DeadLetterListView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct DeadLetterOutcomeView {
     reopened: u64,
     republished: u64,

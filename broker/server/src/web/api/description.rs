@@ -1,4 +1,4 @@
-//! Tests that `openapi.json` lists every route, and avoids what breaks client generators.
+//! Tests that the OpenAPI document lists every route, and avoids what breaks client generators.
 //!
 //! `scripts/http/clients` runs the generators themselves. The integration tests check the
 //! parameters against a running broker.
@@ -22,7 +22,7 @@ const RESERVED_NAMES: [&str; 10] = [
 ];
 
 fn document() -> Value {
-    serde_json::from_str(include_str!("../openapi.json")).unwrap()
+    serde_json::from_str(&super::openapi_text()).unwrap()
 }
 
 fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {

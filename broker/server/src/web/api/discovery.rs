@@ -18,13 +18,16 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ClusterNodeListView {
     nodes: Vec<ClusterNodeView>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClusterNodeView {
     id: u64,
+    #[cfg_attr(test, schemars(extend("enum" = ["active", "draining"])))]
     state: &'static str,
     alive: bool,
     /// The address of this API on the node. Null if the node has no web listener.
@@ -37,6 +40,7 @@ struct ClusterNodeView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct InstanceListView {
     instances: Vec<InstanceView>,
 }

@@ -16,16 +16,20 @@ use crate::web::parameters::Parameters;
 use crate::web::{Web, positions};
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupReset {
+    #[cfg_attr(test, schemars(with = "super::schemas::Name"))]
     topic: String,
     /// start, end, an offset or @TIME.
     to: String,
     /// Default: all.
+    #[cfg_attr(test, schemars(length(min = 1)))]
     partitions: Option<Vec<u32>>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ResetOutcomeView {
     group: String,
     /// False for a dry run.
@@ -34,6 +38,7 @@ pub(super) struct ResetOutcomeView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ResetOffsetView {
     topic: String,
     partition: u32,

@@ -23,6 +23,7 @@ use crate::web::parameters::Parameters;
 const LIST_PARAMETERS: [&str; 3] = ["prefix", "from", "max"];
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupListView<'a> {
     groups: Vec<GroupSummaryView<'a>>,
     /// The value of `from` for the next page; null on the last.
@@ -34,8 +35,10 @@ pub(super) struct GroupListView<'a> {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct GroupSummaryView<'a> {
     group: &'a str,
+    #[cfg_attr(test, schemars(extend("enum" = ["empty", "rebalancing", "stable", "unknown"])))]
     state: &'static str,
     coordinator: u64,
     members: u32,
@@ -45,6 +48,7 @@ struct GroupSummaryView<'a> {
 
 // A group's total lag. The default stands for a group whose coordinator did not report it.
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct LagView {
     /// Events that the group has not committed; null if that is unknown for any partition.
     lag: Option<i64>,
@@ -57,8 +61,10 @@ struct LagView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupView<'a> {
     group: &'a str,
+    #[cfg_attr(test, schemars(extend("enum" = ["empty", "rebalancing", "stable", "unknown"])))]
     state: &'static str,
     coordinator: u64,
     #[serde(flatten)]
@@ -68,6 +74,7 @@ pub(super) struct GroupView<'a> {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct GroupMemberView<'a> {
     member_id: &'a str,
     client_id: &'a str,
@@ -76,6 +83,7 @@ struct GroupMemberView<'a> {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct GroupPartitionView<'a> {
     topic: &'a str,
     partition: u32,

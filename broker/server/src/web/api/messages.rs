@@ -27,12 +27,14 @@ const RECEIVE_PARAMETERS: [&str; 6] = ["max", "wait", "format", "decode", "union
 const DECODED_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct DeliveryView<'a> {
     messages: Vec<MessageView<'a>>,
     lock_ms: u64,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct MessageView<'a> {
     /// Identifies this delivery. Treat it as opaque.
     receipt: String,
@@ -46,6 +48,7 @@ struct MessageView<'a> {
 /// retry and reject: the error that operators see) and `delay` (for retry and release: the time
 /// until the next delivery, such as 30s; at most 12h).
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Settlements {
     /// Finished messages.
@@ -61,6 +64,7 @@ pub(super) struct Settlements {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, with = "serde_json::Value"))]
 #[serde(untagged, expecting = "expected a receipt, or an object with receipt, reason and delay")]
 enum Item {
     Receipt(String),
@@ -76,6 +80,7 @@ struct DetailedItem {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct OutcomesView<'a> {
     /// In the order acknowledge, retry, reject, extend, release.
     outcomes: Vec<OutcomeView<'a>>,
@@ -83,11 +88,14 @@ pub(super) struct OutcomesView<'a> {
 
 /// Unless `ok`, it also has the fields of a Problem.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct OutcomeView<'a> {
     receipt: &'a str,
+    #[cfg_attr(test, schemars(extend("enum" = ["acknowledge", "retry", "reject", "extend", "release"])))]
     action: &'static str,
     ok: bool,
     #[serde(flatten)]
+    #[cfg_attr(test, schemars(with = "super::schemas::OutcomeError"))]
     error: Option<&'a HttpError>,
 }
 

@@ -18,29 +18,36 @@ use crate::web::parameters::Parameters;
 use crate::web::{Web, forwarded};
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct MirrorSpec {
     /// A source under mirrors.sources in the nodes' configuration.
     name: String,
     /// Topic names, or prefixes followed by *.
+    #[cfg_attr(test, schemars(length(min = 1)))]
     patterns: Vec<String>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct MirrorChange {
     /// Topic names, or prefixes followed by *.
+    #[cfg_attr(test, schemars(length(min = 1)))]
     patterns: Vec<String>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct MirrorStop {
     /// The topics to stop. Without it, all topics stop and no new ones are added.
+    #[cfg_attr(test, schemars(with = "Vec<String>", default, length(min = 1)))]
     patterns: Option<Vec<String>>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct MirrorListView {
     mirrors: Vec<Mirror>,
 }

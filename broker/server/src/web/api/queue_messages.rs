@@ -20,15 +20,18 @@ use crate::web::views::HoldView;
 
 /// Either `offsets` or `all_stuck`.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct MessageSelection {
     /// Required with offsets, unless the topic has one partition.
     partition: Option<u32>,
+    #[cfg_attr(test, schemars(length(max = 10_000), inner(range(min = 0))))]
     offsets: Vec<i64>,
     all_stuck: bool,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct StuckListView {
     messages: Vec<StuckMessageView>,
     /// The partitions whose leader did not respond.
@@ -37,6 +40,7 @@ pub(super) struct StuckListView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct BrowsedListView<'a> {
     messages: Vec<BrowsedMessageView>,
     /// The value of `from` for the next page.
@@ -46,6 +50,7 @@ pub(super) struct BrowsedListView<'a> {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct PurgeOutcomeView {
     count: u64,
     /// Where the purge ends: PARTITION:OFFSET,...

@@ -29,18 +29,23 @@ use crate::web::{Web, forwarded, positions};
 const LIST_PARAMETERS: [&str; 5] = ["topic", "from", "max", "search", "counts"];
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct QueueSpec {
+    #[cfg_attr(test, schemars(with = "super::schemas::Name"))]
     name: String,
+    #[cfg_attr(test, schemars(with = "super::schemas::Name"))]
     topic: String,
     /// Whether the queue delivers the events that the topic already has. Default: start.
     #[serde(default)]
     from: Start,
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "super::schemas::QueueOptions"))]
     settings: BTreeMap<String, Value>,
 }
 
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "lowercase")]
 enum Start {
     #[default]
@@ -50,13 +55,16 @@ enum Start {
 
 /// A JSON merge patch (RFC 7396): absent settings stay, and a `null` one returns to its default.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct QueueChange {
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "super::schemas::QueueOptions"))]
     settings: BTreeMap<String, Value>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct QueueListView {
     queues: Vec<QueueDefinitionView>,
     /// The value of `from` for the next page.
@@ -64,6 +72,7 @@ pub(super) struct QueueListView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct QueueDefinitionView {
     #[serde(flatten)]
     definition: DefinitionView,
@@ -72,6 +81,7 @@ struct QueueDefinitionView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DefinitionView {
     name: String,
     topic: String,
@@ -80,6 +90,7 @@ struct DefinitionView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct QueueView<'a> {
     #[serde(flatten)]
     definition: DefinitionView,
@@ -92,6 +103,7 @@ pub(super) struct QueueView<'a> {
 
 /// Sums over all partitions; null if a leader did not respond.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct QueueCountsView {
     /// Why it is or is not delivering: flowing, caught up, no workers, ...
     state: &'static str,
@@ -101,6 +113,7 @@ struct QueueCountsView {
 
 /// The counts are null if no leader responded.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct QueuePartitionView {
     partition: u32,
     #[serde(flatten)]

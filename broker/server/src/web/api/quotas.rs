@@ -17,12 +17,14 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct QuotaListView {
     quotas: Vec<QuotaView>,
 }
 
 /// A quota. A limit that is not set is null.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct QuotaView {
     /// `*` is the default for every user; empty is any user.

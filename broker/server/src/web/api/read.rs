@@ -144,10 +144,13 @@ async fn page(
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupCommit {
+    #[cfg_attr(test, schemars(length(min = 1)))]
     group: String,
     /// The `next` of a fully processed page, or the id of the last processed event.
+    #[cfg_attr(test, schemars(length(min = 1)))]
     next: String,
 }
 

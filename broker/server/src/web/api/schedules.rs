@@ -31,6 +31,7 @@ const LIST_PARAMETERS: [&str; 7] =
     ["topic", "prefix", "user", "state", "only_recurring", "from", "max"];
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ScheduleListView {
     schedules: Vec<ScheduleView>,
     /// The value of `from` for the next page, or null after the last. A filtered page can be empty

@@ -25,31 +25,40 @@ use crate::web::{Web, forwarded};
 const LIST_PARAMETERS: [&str; 4] = ["prefix", "from", "max", "internal"];
 /// The parameter that confirms a change which deletes records.
 const DELETE_RECORDS: &str = "delete_records";
+#[cfg(test)]
+const PARTITION_STATES: [&str; 5] =
+    ["healthy", "under-replicated", "quarantined", "leaderless", "unknown"];
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TopicSpec {
+    #[cfg_attr(test, schemars(with = "super::schemas::Name"))]
     name: String,
     /// Default: topics.default_partitions.
     partitions: Option<NonZeroU32>,
     /// Default: topics.default_replication_factor.
     replication_factor: Option<NonZeroU32>,
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "super::schemas::Settings"))]
     config: BTreeMap<String, Value>,
 }
 
 /// A JSON merge patch (RFC 7396): absent fields stay, and a `null` setting returns to its default.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TopicChange {
     /// The new count, which can only grow. Keys may then map to other partitions.
     partitions: Option<NonZeroU32>,
     replication_factor: Option<NonZeroU32>,
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "super::schemas::Settings"))]
     config: BTreeMap<String, Value>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicListView {
     topics: Vec<TopicSummaryView>,
     /// The value of `from` for the next page; null on the last.
@@ -57,6 +66,7 @@ pub(super) struct TopicListView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TopicView {
     name: String,
     id: String,
@@ -74,8 +84,10 @@ pub(super) struct TopicView {
 
 /// What only the leader knows is null if no leader responded.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct PartitionView {
     partition: u32,
+    #[cfg_attr(test, schemars(extend("enum" = PARTITION_STATES)))]
     state: &'static str,
     leader: Option<u64>,
     epoch: u64,
@@ -85,7 +97,9 @@ struct PartitionView {
     high_watermark: Option<i64>,
     size_bytes: Option<u64>,
     /// Earlier offsets are only in the object store.
+    #[cfg_attr(test, schemars(extend("x-optional" = true)))]
     local_start_offset: Option<i64>,
+    #[cfg_attr(test, schemars(extend("x-optional" = true)))]
     remote_bytes: Option<u64>,
 }
 

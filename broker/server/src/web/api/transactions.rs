@@ -22,6 +22,7 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TransactionListView {
     transactions: Vec<TransactionSummaryView>,
     /// The value of `from` for the next page; null on the last.

@@ -18,6 +18,7 @@ use crate::web::{Web, positions};
 const CONCURRENCY: usize = 16;
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TopicTrim {
     /// The first event to keep: an offset, @TIME, or end to delete all.
@@ -27,11 +28,13 @@ pub(super) struct TopicTrim {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct TrimOutcomeView {
     partitions: Vec<TrimmedPartitionView>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct TrimmedPartitionView {
     partition: u32,
     log_start_offset: i64,

@@ -21,6 +21,7 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct UserSpec {
     name: String,
@@ -32,6 +33,7 @@ pub(super) struct UserSpec {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct UserChange {
     /// 8 to 1,024 bytes.
@@ -39,6 +41,7 @@ pub(super) struct UserChange {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct PermissionChange {
     action: PermissionAction,
@@ -47,6 +50,7 @@ pub(super) struct PermissionChange {
 }
 
 #[derive(Deserialize, PartialEq)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "lowercase")]
 enum PermissionAction {
     Grant,
@@ -54,6 +58,7 @@ enum PermissionAction {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct KeySpec {
     /// A duration, such as 90d. Default: never.
@@ -61,6 +66,7 @@ pub(super) struct KeySpec {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct UserListView {
     users: Vec<UserView>,
     /// The value of `from` for the next page; null on the last.

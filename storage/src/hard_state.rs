@@ -91,7 +91,8 @@ pub struct HardStateJournal {
     durable_sequence: Arc<AtomicU64>,
     position: u64,
     states: BTreeMap<u64, HardState>,
-    /// A write failed and the live file's tail is unknown, so the next write must switch files.
+    /// A write or a compaction failed, so replay might not reach a record that is appended to the
+    /// live file. The next write must switch files.
     must_compact: bool,
 }
 
@@ -164,7 +165,9 @@ impl HardStateJournal {
                 let path = dir.join(FILE_NAMES[1 - live]);
                 return Err(StorageError::corrupt(&path, 0, "the other file's header is missing"));
             }
-            (generation, _) => load(&*files[live], &dir.join(FILE_NAMES[live]), generation)?,
+            (generation, _) => {
+                load(&*files[live], &dir.join(FILE_NAMES[live]), generation, files[live].len())?
+            }
         };
         let [a, b] = <[Arc<dyn DiskFile>; 2]>::try_from(files)
             .map_err(|_| StorageError::corrupt(dir, 0, "expected exactly two journal files"))?;
@@ -267,6 +270,19 @@ impl HardStateJournal {
         }
     }
 
+    /// Panics unless a restart would load the current states. For tests: it reads the live file.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        let (file, path) = (&*self.files[self.live], self.path(self.live));
+        let generation = read_generation(file, &path).expect("the live file has a header");
+        let stored = load(file, &path, generation, self.position).expect("the live file is intact");
+        assert_eq!(stored.states, self.states);
+        assert!(self.durable_sequence.load(Ordering::Acquire) <= self.sequence);
+        if !self.must_compact {
+            assert_eq!((generation, stored.sequence), (self.generation, self.sequence));
+        }
+    }
+
     fn write(&mut self, kind: RecordKind, states: &[(u64, HardState)]) -> Result<(), StorageError> {
         let bytes = (RECORD_HEADER_BYTES + states.len() * STATE_BYTES) as u64;
         if self.must_compact || self.position + bytes > self.files[self.live].len() {
@@ -278,6 +294,8 @@ impl HardStateJournal {
                 .io_context("allocate space in", &path)?;
         }
         let record = self.record(kind, states, self.sequence + 1);
+        debug_assert!(kind != RecordKind::Snapshot, "replay stops at a second snapshot");
+        debug_assert!(!self.must_compact && record.len() as u64 == bytes);
         let written = self.files[self.live].write_at(self.position, &[&record]);
         if written.is_err() {
             self.must_compact = true;
@@ -290,6 +308,8 @@ impl HardStateJournal {
 
     fn record(&self, kind: RecordKind, states: &[(u64, HardState)], sequence: u64) -> Vec<u8> {
         let durable = self.durable_sequence.load(Ordering::Acquire);
+        // Otherwise replay would report a torn tail as corruption.
+        debug_assert!(durable < sequence);
         encode_record(kind, states, self.generation, sequence, durable)
     }
 
@@ -309,6 +329,7 @@ impl HardStateJournal {
         // cannot be mistaken for that of the next.
         self.generation = generation;
         self.sequence = sequence;
+        self.must_compact = true;
         file.write_at(HEADER_BYTES, &[&record]).io_context("write", &path)?;
         file.sync().io_context("sync", &path)?;
         // Write the header last: it marks this file as the newer one.
@@ -441,9 +462,14 @@ struct ReplayResult {
     states: BTreeMap<u64, HardState>,
 }
 
-fn load(file: &dyn DiskFile, path: &Path, generation: u64) -> Result<ReplayResult, StorageError> {
-    let len =
-        usize::try_from(file.len()).map_err(|_| StorageError::corrupt(path, 0, "too large"))?;
+/// Replays the first `len` bytes of a file.
+fn load(
+    file: &dyn DiskFile,
+    path: &Path,
+    generation: u64,
+    len: u64,
+) -> Result<ReplayResult, StorageError> {
+    let len = usize::try_from(len).map_err(|_| StorageError::corrupt(path, 0, "too large"))?;
     let bytes: Bytes = file.read(0, len).io_context("read", path)?;
     let mut at = 24;
     // The snapshot was synced before the header was written, so it cannot be torn.

@@ -99,6 +99,7 @@ fn synced_states_survive_every_crash_and_unsynced_ones_are_lost_in_order() {
             if term == 10 {
                 journal.sync_point().sync().unwrap();
             }
+            journal.check_invariants();
         }
         sim.crash();
         let (mut journal, states) = open(&disk);
@@ -175,6 +176,22 @@ fn a_failed_write_is_an_error_and_the_next_put_succeeds() {
 }
 
 #[test]
+fn put_after_a_failed_compaction_survives_a_restart() {
+    for (op, skip) in [(SimOp::Write, 0), (SimOp::Write, 1), (SimOp::Sync, 0), (SimOp::Sync, 1)] {
+        let (sim, disk) = sim(5);
+        let (mut journal, _) = open(&disk);
+        // The live file has no room for the first put, but it has for the second.
+        let many: Vec<_> = (0..FILE_BYTES_MIN / 32).map(|group| (group, state(1))).collect();
+        sim.fail_after(op, skip, io::ErrorKind::Other);
+        journal.put(&many).unwrap_err();
+        journal.put(&[(1, state(2))]).unwrap();
+        journal.sync_point().sync().unwrap();
+        sim.crash();
+        assert_eq!(open(&disk).1, BTreeMap::from([(1, state(2))]), "{op:?} {skip}");
+    }
+}
+
+#[test]
 fn any_flipped_bit_in_durable_data_is_reported() {
     let (sim, disk) = sim(6);
     let (mut journal, _) = open(&disk);
@@ -216,7 +233,7 @@ fn interrupted_creation_is_restarted() {
 }
 
 #[test]
-fn opening_corrupt_files_never_panics() {
+fn opening_corrupt_files_never_panics_or_returns_a_wrong_state() {
     let mut random = 1_u64;
     for round in 0..300 {
         let (_, disk) = sim(8);
@@ -227,6 +244,10 @@ fn opening_corrupt_files_never_panics() {
             random = crate::log::mix(random + 1);
             file.write_at(random % 160, &[&random.to_le_bytes()[..5]]).unwrap();
         }
-        let _ = HardStateJournal::open(Arc::clone(&disk), Path::new("node"));
+        match HardStateJournal::open(Arc::clone(&disk), Path::new("node")) {
+            // The record was not synced, so it may pass for a torn tail.
+            Ok((_, states)) => assert!(states.into_iter().all(|found| found == (1, state(1)))),
+            Err(error) => assert!(error.is_corrupt(), "round {round}: {error}"),
+        }
     }
 }

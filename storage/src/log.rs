@@ -10,6 +10,7 @@ mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod index;
+mod invariants;
 mod open_sealed;
 mod options;
 mod prefix;
@@ -254,6 +255,11 @@ impl Log {
         }
         let (base_offset, last_max_timestamp) = {
             let state = self.shared.state.read();
+            debug_assert_eq!(
+                state.segments.back().map(|last| last.info.bytes),
+                Some(self.active.position),
+                "an append must start at the published end"
+            );
             let last = state.segments.back().map_or(i64::MIN, |last| last.info.max_timestamp_ms);
             (state.next_offset, last)
         };
@@ -389,6 +395,7 @@ impl Log {
             }
         };
         let old = std::mem::replace(&mut self.active, active);
+        debug_assert!(!old.is_empty(), "an empty segment must not be sealed");
         self.sealed_unsynced.push_back((old.segment, old.file));
         self.must_roll = false;
         self.dir_version += 1;
@@ -547,6 +554,7 @@ impl Log {
     /// Switches to `active` after a truncation or reset. The log ends at `durable_index` and is
     /// fully durable.
     fn begin_generation(&mut self, active: ActiveSegment, durable_index: u64) {
+        debug_assert!(active.is_empty() && durable_index == self.last_index());
         self.active = active;
         self.sealed_unsynced.clear();
         // The truncated segment has changed; the summary still covers those before it.
@@ -605,6 +613,7 @@ impl Log {
         if point.generation != self.generation {
             return;
         }
+        debug_assert!(point.last_index <= self.last_index(), "the point belongs to another log");
         self.durable_index = self.durable_index.max(point.last_index);
         if point.has_files() {
             self.dir_version_synced = self.dir_version_synced.max(point.dir_version);
@@ -661,6 +670,8 @@ impl Log {
 
     /// Writes a segment's index file. Best effort: a missing one is rebuilt when the log is opened.
     fn write_index(&self, segment: &Segment, scan: &Scan) {
+        // Recovery takes the file as proof that the segment is durable.
+        debug_assert!(scan.info.end_index - 1 <= self.durable_index);
         let _ = index::write(&*self.shared.disk, &segment.index_path(), &segment.header, scan);
     }
 

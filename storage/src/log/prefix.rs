@@ -142,6 +142,10 @@ impl Log {
                 count => state.cut_prefix(count),
             }
         };
+        debug_assert!(
+            removed.is_empty() || self.first_index() == start.first_index(),
+            "the log was truncated before its new start"
+        );
         self.summarized = self.summarized.saturating_sub(removed.len());
         self.sealed_unsynced
             .retain(|(segment, _)| removed.iter().all(|e| !Arc::ptr_eq(&e.segment, segment)));

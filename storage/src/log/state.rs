@@ -188,6 +188,7 @@ impl State {
 
     /// Publishes an entry whose frame ends at `end_position` of the active segment.
     pub(super) fn push_entry(&mut self, meta: &EntryMeta, end_position: u64) {
+        debug_assert!(meta.index == self.next_index && meta.term >= self.last_term);
         let base_offset = self.next_offset;
         self.push_epoch_if_new(Epoch { term: meta.term, first_index: meta.index, base_offset });
         self.next_index += 1;
@@ -245,6 +246,7 @@ impl State {
         from: u64,
         last_kept: Option<SegmentInfo>,
     ) -> Vec<ListedSegment> {
+        debug_assert!(last_kept.is_none_or(|info| info.end_index == from));
         let kept = self.segments.partition_point(|listed| listed.info.first_index < from);
         let removed: Vec<ListedSegment> = self.segments.drain(kept..).collect();
         if let (Some(info), Some(last)) = (last_kept, self.segments.back_mut()) {
@@ -257,6 +259,7 @@ impl State {
 
     /// Removes and returns the first `count` segments. At least one must remain.
     pub(super) fn cut_prefix(&mut self, count: usize) -> Vec<ListedSegment> {
+        assert!(count < self.segments.len(), "the active segment must not be dropped");
         let removed: Vec<ListedSegment> = self.segments.drain(..count).collect();
         if let Some(first) = self.segments.front() {
             self.start = first.info.start;

@@ -110,6 +110,7 @@ impl Model {
     }
 
     fn check(&self, log: &Log) {
+        log.check_invariants();
         let reader = log.reader();
         assert_eq!(log.first_index(), self.start.first_index);
         assert_eq!(log.last_index() + 1, self.next_index());

@@ -82,7 +82,9 @@ impl JournaledDisk {
         Self::open_with(inner, root, half_bytes)
     }
 
-    pub(crate) fn open_with(
+    /// Opens the journal with halves of `half_bytes`, which simulations keep small.
+    #[doc(hidden)]
+    pub fn open_with(
         inner: Arc<dyn Disk>,
         root: &Path,
         half_bytes: u64,
@@ -137,6 +139,17 @@ impl JournaledDisk {
     #[deprecated(note = "renamed to `checkpoint_all`")]
     pub fn settle_all(&self) -> io::Result<()> {
         self.checkpoint_all()
+    }
+
+    /// Panics if the journal's state is inconsistent. For tests, which must not use the disk on
+    /// another thread meanwhile.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        let Shared { journal, write_behind, .. } = &*self.shared;
+        journal.check_invariants();
+        for file in journal.handles().iter().chain(&write_behind.files()) {
+            file.check_invariants(&self.shared);
+        }
     }
 
     fn checkpoint(&self, files: &[Arc<TrackedFile>]) -> io::Result<()> {

@@ -4,6 +4,8 @@
 //! keeps any subset of the unsynced 4 KiB pages and of the unsynced directory changes. Pages may be
 //! torn at 512-byte sectors, with garbage in sectors that had never been written.
 
+mod contents;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -13,9 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Disk, DiskFile, DiskSpace, InUse, check_range};
-
-const PAGE: usize = 4096;
-const SECTOR: usize = 512;
+use contents::{FileContents, PAGE, SECTOR, for_each_page};
 
 /// An operation that `SimDisk::fail_next` can make fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +61,7 @@ impl SimDisk {
                 files: BTreeMap::new(),
                 files_to_free_at: 0,
                 failures: Vec::new(),
+                halts_in: None,
                 capacity: None,
                 supports_sync_tree: true,
                 has_writeback_error: false,
@@ -88,6 +89,15 @@ impl SimDisk {
     /// Cancels all pending failures.
     pub fn clear_failures(&self) {
         self.state.lock().failures.clear();
+    }
+
+    /// Runs `work` as a process that dies after `operations` disk operations: later ones fail and
+    /// change nothing. Returns whether that cut the work short.
+    #[doc(hidden)]
+    pub fn halt_during(&self, operations: u32, work: impl FnOnce()) -> bool {
+        self.state.lock().halts_in = Some(operations.into());
+        work();
+        self.state.lock().halts_in.take().is_some_and(i64::is_negative)
     }
 
     /// Simulates a failed background writeback: some dirty pages are marked clean without being
@@ -182,6 +192,8 @@ struct State {
     /// The file count at which [`State::free_removed_files`] next runs.
     files_to_free_at: usize,
     failures: Vec<(SimOp, u32, io::ErrorKind)>,
+    /// The operations that may still run; negative once one was refused.
+    halts_in: Option<i64>,
     capacity: Option<u64>,
     supports_sync_tree: bool,
     /// A writeback failed, and `sync_tree` has not reported it yet.
@@ -203,66 +215,6 @@ struct FileState {
     written: u64,
 }
 
-/// A file's content. Pages that were never written are not kept; they read as zeroes.
-#[derive(Clone, Debug, Default)]
-struct FileContents {
-    len: u64,
-    /// Shared with the file's other copy while the two are equal: syncs and crashes copy no bytes.
-    pages: BTreeMap<u64, Arc<[u8; PAGE]>>,
-    /// Per page, a bitmap of the written sectors, since a written sector may hold zeroes.
-    written: BTreeMap<u64, u8>,
-}
-
-impl FileContents {
-    fn mark_written(&mut self, offset: u64, len: usize) {
-        for_each_page(offset, len, |page, at, range| {
-            let sectors = at / SECTOR..=(at + range.len() - 1) / SECTOR;
-            *self.written.entry(page).or_default() |=
-                sectors.fold(0, |all, sector| all | 1 << sector);
-        });
-    }
-
-    fn read(&self, offset: u64, into: &mut [u8]) {
-        for_each_page(offset, into.len(), |page, at, range| {
-            if let Some(bytes) = self.pages.get(&page) {
-                into[range.clone()].copy_from_slice(&bytes[at..at + range.len()]);
-            } else {
-                into[range].fill(0);
-            }
-        });
-    }
-
-    fn page_mut(&mut self, page: u64) -> &mut [u8; PAGE] {
-        Arc::make_mut(self.pages.entry(page).or_insert_with(|| Arc::new([0; PAGE])))
-    }
-
-    fn write(&mut self, offset: u64, from: &[u8]) {
-        for_each_page(offset, from.len(), |page, at, range| {
-            let bytes = self.page_mut(page);
-            bytes[at..at + range.len()].copy_from_slice(&from[range]);
-        });
-        self.len = self.len.max(offset + from.len() as u64);
-    }
-}
-
-/// Calls `each(page number, offset in the page, range of the buffer)` for every page that is
-/// touched.
-fn for_each_page(
-    offset: u64,
-    len: usize,
-    mut each: impl FnMut(u64, usize, std::ops::Range<usize>),
-) {
-    let mut done = 0;
-    while done < len {
-        let position = offset + done as u64;
-        #[expect(clippy::cast_possible_truncation, reason = "a remainder of PAGE is below PAGE")]
-        let at = (position % PAGE as u64) as usize;
-        let chunk_len = (PAGE - at).min(len - done);
-        each(position / PAGE as u64, at, done..done + chunk_len);
-        done += chunk_len;
-    }
-}
-
 impl State {
     /// SplitMix64.
     fn next_random(&mut self) -> u64 {
@@ -274,7 +226,15 @@ impl State {
         self.next_random() & 1 == 0
     }
 
+    fn is_halted(&self) -> bool {
+        self.halts_in.is_some_and(i64::is_negative)
+    }
+
     fn check_failure(&mut self, op: SimOp) -> io::Result<()> {
+        self.halts_in = self.halts_in.map(|operations| operations - 1);
+        if self.is_halted() {
+            return Err(io::Error::other("the simulated process has died"));
+        }
         let Some(at) = self.failures.iter().position(|failure| failure.0 == op) else {
             return Ok(());
         };
@@ -290,7 +250,7 @@ impl State {
     /// being durable.
     fn check_sync_failure(&mut self, inodes: &[u64]) -> io::Result<()> {
         let outcome = self.check_failure(SimOp::Sync);
-        if outcome.is_err() {
+        if outcome.is_err() && !self.is_halted() {
             for inode in inodes {
                 let stays_dirty = self.random_bool();
                 if let Some(file) = self.files.get_mut(inode).filter(|_| !stays_dirty) {
@@ -714,6 +674,9 @@ impl DiskFile for SimFile {
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         let mut state = self.disk.lock();
         let failure = state.check_failure(SimOp::Write);
+        if state.is_halted() {
+            return failure;
+        }
         let mut bytes = parts.concat();
         let old = state.handle(self.boot, self.inode)?.volatile.len;
         let written = bytes.len() as u64;

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::Shared;
 use super::failure::Failure;
 use super::tail::Tail;
+use super::write_behind::WriteBehind;
 use crate::disk::{DiskFile, InUse};
 
 /// Buffered appends reach their file in aligned blocks of this size. The kernel then allocates
@@ -36,12 +37,27 @@ pub(super) struct TrackedFile {
     state: Mutex<State>,
 }
 
+/// Where the bytes of a write go, which determines how the next sync can make them durable.
+#[derive(Clone, Copy, Debug)]
+enum WriteRoute {
+    /// Only to the tail. The journal can sync them, and the file receives them later.
+    Buffer,
+    /// To the file, with a copy in the tail so that the journal can sync them.
+    WriteThrough,
+    /// Only to the file, which must then be synced in place.
+    BypassJournal,
+}
+
+/// Invariant: every byte that the file lacks is dirty, part of a sync in progress, or in the
+/// journal.
 #[derive(Debug)]
 struct State {
     tail: Tail,
     /// A range that covers all writes since the last sync began.
     dirty: Range<u64>,
     syncs_in_progress: u32,
+    /// The end of the bytes that were offered to the journal, which replay may write again.
+    journaled_end: u64,
     /// Whether every unsynced byte was written through this handle. A killed process may have left
     /// others, such as a new segment's header, so an existing file's first sync is in place.
     tracks_all_writes: bool,
@@ -81,6 +97,15 @@ impl PendingSync<'_> {
         state.tracks_all_writes |= is_durable;
         if !is_durable {
             state.dirty = state.dirty_with(self.range);
+        } else if self.bytes.is_some() {
+            state.journaled_end = state.journaled_end.max(self.range.end);
+        } else {
+            debug_assert!(
+                state.tail.written_end(&self.range) == self.range.end,
+                "a sync in place left {:?} of {:?} buffered",
+                self.range,
+                self.file.path
+            );
         }
         state.trim();
     }
@@ -92,6 +117,7 @@ impl TrackedFile {
             tail,
             dirty: 0..0,
             syncs_in_progress: 0,
+            journaled_end: 0,
             tracks_all_writes: file.is_empty(),
             is_buffering: false,
         };
@@ -114,6 +140,7 @@ impl TrackedFile {
             true => state.tail.get(&range),
             false => None,
         };
+        debug_assert!(bytes.as_ref().is_none_or(|all| all.len() as u64 == range.end - range.start));
         PendingSync { file: self, range, bytes }
     }
 
@@ -149,40 +176,105 @@ impl TrackedFile {
         shared: &Shared,
     ) -> io::Result<()> {
         let Shared { write_behind, failure, .. } = shared;
-        let len: u64 = parts.iter().map(|part| part.len() as u64).sum();
-        let end = offset + len;
+        let end = offset + parts.iter().map(|part| part.len() as u64).sum::<u64>();
         let state = &mut *self.state.lock();
+        debug_assert!(
+            offset >= state.journaled_end,
+            "replay would undo this write at {offset} of {:?}",
+            self.path
+        );
         if offset != state.tail.end() {
+            // A tail is contiguous.
             self.write_out(state, u64::MAX, failure)?;
             state.tail.restart(offset);
         }
         let dirty = state.dirty_with(offset..end);
-        let is_copied = dirty.end - dirty.start <= JOURNALED_BYTES_MAX && write_behind.may_copy();
-        // Only a write to allocated space is certain to find room later.
-        let may_buffer =
-            may_buffer && is_copied && write_behind.may_buffer() && end <= self.file.len();
-        if may_buffer && !state.is_buffering {
-            state.is_buffering = write_behind.add(self);
-        }
-        if may_buffer && state.is_buffering {
-            state.tail.push(parts.concat().into());
-        } else {
-            self.write_out(state, u64::MAX, failure)?;
-            self.file.write_at(offset, parts)?;
-            match is_copied {
-                true => state.tail.push_written(parts.concat().into()),
-                false => state.tail.restart(end),
+        match self.route(state, &dirty, end, may_buffer, write_behind) {
+            WriteRoute::Buffer => {
+                state.tail.push(parts.concat().into());
+                state.dirty = dirty;
+                self.write_back_full_blocks(state, offset..end, shared)
+            }
+            WriteRoute::WriteThrough => {
+                self.write_out(state, u64::MAX, failure)?;
+                self.file.write_at(offset, parts)?;
+                state.tail.push_written(parts.concat().into());
+                state.dirty = dirty;
+                self.write_back_full_blocks(state, offset..end, shared)
+            }
+            WriteRoute::BypassJournal => {
+                self.write_out(state, u64::MAX, failure)?;
+                self.file.write_at(offset, parts)?;
+                state.tail.restart(end);
+                state.dirty = dirty;
+                Ok(())
             }
         }
-        state.dirty = dirty;
-        let full_blocks = offset - offset % BLOCK_BYTES..end - end % BLOCK_BYTES;
+    }
+
+    /// Chooses the route of a write that ends at `end` and leaves `dirty` unsynced. Lists the file
+    /// as buffering if the route is `Buffer`.
+    fn route(
+        self: &Arc<Self>,
+        state: &mut State,
+        dirty: &Range<u64>,
+        end: u64,
+        may_buffer: bool,
+        write_behind: &WriteBehind,
+    ) -> WriteRoute {
+        if dirty.end - dirty.start > JOURNALED_BYTES_MAX || !write_behind.may_copy() {
+            return WriteRoute::BypassJournal;
+        }
+        if !may_buffer || !write_behind.may_buffer() {
+            return WriteRoute::WriteThrough;
+        }
+        if end > self.file.len() {
+            // Only a write to allocated space is certain to find room later.
+            return WriteRoute::WriteThrough;
+        }
+        if !state.is_buffering && !write_behind.add(self) {
+            // Another handle of this path is buffering.
+            return WriteRoute::WriteThrough;
+        }
+        state.is_buffering = true;
+        WriteRoute::Buffer
+    }
+
+    /// Passes the blocks that a write to `range` has filled to the file, and queues their writeback.
+    #[inline]
+    fn write_back_full_blocks(
+        &self,
+        state: &mut State,
+        range: Range<u64>,
+        shared: &Shared,
+    ) -> io::Result<()> {
+        let blocks = range.start - range.start % BLOCK_BYTES..range.end - range.end % BLOCK_BYTES;
         // Under a bulk load the next sync writes the file. A running `syncfs` would write these
         // blocks too, and take longer.
-        if is_copied && !full_blocks.is_empty() && shared.load.favours_journal(len) {
-            self.write_out(state, full_blocks.end, failure)?;
-            write_behind.queue_writeback(&self.file, full_blocks);
+        if !blocks.is_empty() && shared.load.favours_journal(range.end - range.start) {
+            self.write_out(state, blocks.end, &shared.failure)?;
+            shared.write_behind.queue_writeback(&self.file, blocks);
         }
         Ok(())
+    }
+
+    /// Panics if the file's state is inconsistent. No sync may be in progress.
+    pub(super) fn check_invariants(self: &Arc<Self>, shared: &Shared) {
+        let (path, state) = (&self.path, self.state.lock());
+        state.tail.check_invariants();
+        assert_eq!(state.syncs_in_progress, 0, "{path:?}");
+        assert_eq!(state.is_buffering, shared.write_behind.lists(self), "{path:?}");
+        let unwritten = state.tail.unwritten();
+        if unwritten.is_empty() {
+            return;
+        }
+        assert!(state.is_buffering, "nothing would flush {unwritten:?} of {path:?}");
+        if unwritten.start < state.journaled_end {
+            assert!(shared.journal.holds(self), "no half holds the synced bytes of {path:?}");
+        }
+        let unsynced = unwritten.start.max(state.journaled_end)..unwritten.end;
+        let is_dirty = state.dirty.start <= unsynced.start && unsynced.end <= state.dirty.end;
+        assert!(unsynced.is_empty() || is_dirty, "a sync would miss {unsynced:?} of {path:?}");
     }
 
     /// Implements [`DiskFile::read_at_least`].

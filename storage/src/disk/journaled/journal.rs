@@ -70,8 +70,8 @@ pub(super) struct Journal {
 
 /// The two halves, and which of them is live (receives new records).
 ///
-/// Invariant: a half holds no needed data unless it is live, being checkpointed or waiting for a
-/// checkpoint.
+/// Invariants: a half holds no needed data unless it is live, being checkpointed or waiting for a
+/// checkpoint. Generations ascend in the order in which the halves receive records.
 #[derive(Debug)]
 struct State {
     halves: [Half; 2],
@@ -88,6 +88,14 @@ impl State {
 
     fn needs_checkpoint(&self) -> bool {
         !self.is_checkpointing && !self.halves[1 - self.live].is_empty()
+    }
+
+    /// Makes the other half live. It must have been checkpointed.
+    fn switch_halves(&mut self) {
+        let (live, next) = (&self.halves[self.live], &self.halves[1 - self.live]);
+        assert!(!self.is_checkpointing && next.is_empty(), "a checkpoint would drop new records");
+        assert!(next.id.generation > live.id.generation, "replay would apply older bytes last");
+        self.live = 1 - self.live;
     }
 }
 
@@ -156,6 +164,7 @@ impl Journal {
         appends: Vec<Append>,
         checkpoint: Checkpoint<'_>,
     ) -> io::Result<bool> {
+        debug_assert!(!appends.is_empty() && appends.iter().all(|append| !append.bytes.is_empty()));
         let checksum = record::checksum(appends.iter().map(Append::piece));
         self.group
             .run(RecordPart { appends, checksum }, |group| self.commit_group(&group, checkpoint))
@@ -176,7 +185,7 @@ impl Journal {
             if state.is_checkpointing || state.needs_checkpoint() {
                 self.checkpoint_inactive_half(&mut state, checkpoint)?;
             } else {
-                state.live = 1 - state.live;
+                state.switch_halves();
                 self.changed.notify_all();
             }
         }
@@ -226,6 +235,7 @@ impl Journal {
     /// complete when the live half is half full, and must not keep another thread waiting.
     pub(super) fn pause_checkpoint(&self, done: usize, total: usize, pause: Duration) {
         let mut state = self.state.lock();
+        debug_assert!(state.is_checkpointing && done <= total);
         let allowed = self.half_bytes / 2 * done as u64 / total as u64;
         if !state.is_awaited && state.live_half().position <= allowed {
             self.changed.wait_for(&mut state, pause);
@@ -246,7 +256,7 @@ impl Journal {
         if state.live_half().is_empty() {
             return Ok(());
         }
-        state.live = 1 - state.live;
+        state.switch_halves();
         self.checkpoint_inactive_half(&mut state, checkpoint)
     }
 
@@ -279,6 +289,7 @@ impl Journal {
             self.files.lock()[other].clear();
             io::Result::Ok(half)
         });
+        debug_assert_eq!(state.live, 1 - other, "the halves switched during a checkpoint");
         state.is_checkpointing = false;
         self.changed.notify_all();
         state.halves[other] = new_half?;
@@ -288,6 +299,31 @@ impl Journal {
     /// Whether a half refers to `path` or a path below it.
     pub(super) fn covers(&self, path: &Path) -> bool {
         self.files.lock().iter().any(|files| paths_below(files, path).next().is_some())
+    }
+
+    /// Whether a checkpoint will sync this handle.
+    pub(super) fn holds(&self, file: &Arc<TrackedFile>) -> bool {
+        let halves = self.files.lock();
+        let mut handles = halves.iter().filter_map(|files| files.get(&file.path)?.as_ref());
+        handles.any(|handle| Arc::ptr_eq(handle, file))
+    }
+
+    /// Returns the handles that checkpoints will sync.
+    pub(super) fn handles(&self) -> Vec<Arc<TrackedFile>> {
+        self.files.lock().iter().flat_map(BTreeMap::values).flatten().cloned().collect()
+    }
+
+    /// Panics if the halves are inconsistent. No checkpoint may be in progress.
+    pub(super) fn check_invariants(&self) {
+        let state = self.state.lock();
+        assert!(!state.is_checkpointing);
+        let (live, other) = (&state.halves[state.live], &state.halves[1 - state.live]);
+        assert_eq!(other.id.generation > live.id.generation, other.is_empty());
+        for (half, files) in state.halves.iter().zip(&*self.files.lock()) {
+            assert_eq!(half.is_empty(), half.sequence == 0);
+            assert!(half.is_empty() || half.position <= self.half_bytes);
+            assert!(half.is_empty() || !files.is_empty(), "a half has records but no files");
+        }
     }
 
     /// Drops the handles of a removed file or directory tree, so that its space is freed. The paths

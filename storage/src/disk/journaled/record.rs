@@ -128,6 +128,7 @@ pub(super) fn write(
     pieces: &[Piece<'_>],
     checksums: impl IntoIterator<Item = crc32fast::Hasher>,
 ) -> io::Result<()> {
+    debug_assert!(position >= FIRST_RECORD as u64 && position.is_multiple_of(ALIGNMENT as u64));
     let row_len = |piece: &Piece<'_>| PIECE_HEADER_BYTES + piece.path.as_os_str().len();
     let mut table = Vec::with_capacity(pieces.iter().map(row_len).sum());
     for piece in pieces {
@@ -155,6 +156,7 @@ pub(super) fn write(
     parts.extend(pieces.iter().map(|piece| piece.bytes));
     // The kernel would first read a partly overwritten page that is no longer cached.
     let end = position + (RECORD_HEADER_BYTES + body) as u64;
+    debug_assert_eq!(end.next_multiple_of(ALIGNMENT as u64), position + encoded_len(pieces));
     let padding = end.next_multiple_of(PAGE.len() as u64).min(file.len()).saturating_sub(end);
     parts.push(&PAGE[..usize::try_from(padding).map_err(io::Error::other)?]);
     file.write_at(position, &parts)

@@ -60,6 +60,10 @@ impl Tail {
         !self.unwritten.is_empty()
     }
 
+    pub(super) fn unwritten(&self) -> Range<u64> {
+        self.unwritten.clone()
+    }
+
     /// Returns where the part of `range` that the file already has ends.
     pub(super) fn written_end(&self, range: &Range<u64>) -> u64 {
         match self.unwritten.is_empty() || range.start >= self.end() {
@@ -72,6 +76,7 @@ impl Tail {
     pub(super) fn restart(&mut self, offset: u64) {
         debug_assert!(self.unwritten.is_empty());
         self.trim(u64::MAX);
+        debug_assert!(self.writes.is_empty());
         self.unwritten = offset..offset;
     }
 
@@ -127,7 +132,20 @@ impl Tail {
         (write.offset <= range.start).then(|| write.bytes.slice(write.overlap(range)))
     }
 
+    /// Panics if the type's invariant is violated.
+    pub(super) fn check_invariants(&self) {
+        let mut start = self.end();
+        for write in self.writes.iter().rev() {
+            assert_eq!(write.end(), start, "the writes of a tail must be contiguous");
+            start = write.offset;
+        }
+        assert!((start..=self.end()).contains(&self.unwritten.start), "unwritten bytes are lost");
+    }
+
+    /// Returns the bytes of `range`, which the tail must have.
     fn parts(&self, range: &Range<u64>) -> Vec<&[u8]> {
+        debug_assert!(self.writes.front().is_some_and(|first| first.offset <= range.start));
+        debug_assert!(range.end <= self.end());
         let writes = self.writes.range(self.position(range.start)..);
         writes.map(|write| &write.bytes[write.overlap(range)]).collect()
     }

@@ -1,5 +1,7 @@
 //! Tests that synced data survives crashes, removals and path reuse on a journaled disk.
 
+mod boundaries;
+
 use proptest::prelude::*;
 
 use super::record::{FIRST_RECORD, HalfId, Piece};
@@ -239,6 +241,7 @@ proptest! {
                     world.reopen();
                 }
             }
+            world.disk.check_invariants();
         }
         world.sim.crash();
         world.reopen();
@@ -510,6 +513,34 @@ fn concurrent_syncs_and_checkpoints_survive_a_power_loss_at_any_moment() {
             appended.unwrap();
         });
         world.reopen();
+    }
+}
+
+#[test]
+fn synced_data_survives_a_halt_at_any_operation_of_a_checkpoint_or_replay() {
+    let works: [fn(&World); 2] = [
+        |world| drop(world.disk.checkpoint_all()),
+        |world| {
+            drop(JournaledDisk::open_with(Arc::new(world.sim.clone()), ROOT.as_ref(), HALF_BYTES));
+        },
+    ];
+    for work in works {
+        for operations in 0.. {
+            // Both halves have records.
+            let mut world = journaled(0);
+            world.sim.set_supports_sync_tree(false);
+            for _ in 0..6 {
+                world.write(0, 801);
+                assert!(world.sync(&[0, 1]));
+            }
+            let is_cut_short = world.sim.halt_during(operations, || work(&world));
+            world.sim.crash();
+            world.reopen();
+            if !is_cut_short {
+                assert!(operations > 8);
+                break;
+            }
+        }
     }
 }
 

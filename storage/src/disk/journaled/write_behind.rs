@@ -72,7 +72,18 @@ impl WriteBehind {
     }
 
     pub(super) fn remove(&self, path: &OsStr) {
-        self.buffering.lock().files.remove(path);
+        let removed = self.buffering.lock().files.remove(path);
+        debug_assert!(removed.is_some(), "{path:?} was not buffering");
+    }
+
+    /// Whether this handle is listed as buffering.
+    pub(super) fn lists(&self, file: &Arc<TrackedFile>) -> bool {
+        self.buffering.lock().files.get(&file.path).is_some_and(|listed| Arc::ptr_eq(listed, file))
+    }
+
+    /// Returns all buffering files.
+    pub(super) fn files(&self) -> Vec<Arc<TrackedFile>> {
+        self.buffering.lock().files.values().cloned().collect()
     }
 
     /// Returns the buffering files at or below `path`.

@@ -1,0 +1,193 @@
+//! Tests of the cases in which an append or a sync takes another path, and of damaged halves.
+
+use super::*;
+
+fn journal_path() -> PathBuf {
+    Path::new(ROOT).join(FILE_NAMES[0])
+}
+
+fn is_journaled(world: &World, file: usize) -> bool {
+    world.disk.is_path_journaled(&path(file))
+}
+
+#[test]
+fn append_beyond_the_allocated_space_is_written_through() {
+    for (allocated, written) in [(51, 0), (50, 51)] {
+        let mut world = journaled(0);
+        world.files[0].file.allocate(allocated).unwrap();
+        world.files[0].file.write_behind(0, &[&[1; 51]]).unwrap();
+        assert_eq!(written_bytes(&world, 0), written);
+        assert!(world.sync(&[0, 1]) && is_journaled(&world, 0));
+    }
+}
+
+#[test]
+fn appends_are_not_buffered_where_preallocation_is_unreliable() {
+    let mut world = journaled(0);
+    world.sim.set_reliable_preallocation(false);
+    world.reopen();
+    world.write(0, 51);
+    assert_eq!(written_bytes(&world, 0), 51);
+}
+
+#[test]
+fn only_one_handle_of_a_path_buffers() {
+    let mut world = journaled(0);
+    let second = world.disk.open(&path(0), MAPPED_BYTES).unwrap();
+    world.write(0, 51);
+    second.write_behind(100, &[b"second"]).unwrap();
+    assert_eq!(world.sim.open(&path(0), 0).unwrap().read(100, 6).unwrap(), &b"second"[..]);
+    assert_eq!(written_bytes(&world, 0), 0);
+}
+
+#[test]
+fn buffered_appends_reach_the_file_before_anything_that_depends_on_them() {
+    let triggers: [fn(&World) -> io::Result<()>; 6] = [
+        |world| world.files[0].file.flush_writes(),
+        |world| world.files[0].file.written_from(0).map(drop),
+        |world| world.files[0].file.write_behind(200, &[b"after a gap"]),
+        |world| world.disk.open(&path(0), 0).map(drop),
+        |world| world.disk.sync_tree(Path::new("")).map(drop),
+        |world| world.disk.checkpoint_all(),
+    ];
+    for (number, trigger) in triggers.iter().enumerate() {
+        let mut world = journaled(0);
+        world.write(0, 51);
+        assert_eq!(written_bytes(&world, 0), 0);
+        trigger(&world).unwrap();
+        assert_eq!(written_bytes(&world, 0), 51, "trigger {number}");
+    }
+}
+
+#[test]
+fn every_range_of_written_and_buffered_appends_is_readable() {
+    let bytes: Vec<u8> = (1..=12).collect();
+    for (start, end) in (0..12).flat_map(|start| (start + 1..=12).map(move |end| (start, end))) {
+        let world = journaled(0);
+        let file = &world.files[0].file;
+        file.allocate(12).unwrap();
+        file.write_at(0, &[&bytes[..4]]).unwrap();
+        file.write_behind(4, &[&bytes[4..8]]).unwrap();
+        file.write_behind(8, &[&bytes[8..]]).unwrap();
+        let prefix = file.read_at_least(start as u64, 1, end - start).unwrap();
+        assert!(!prefix.is_empty() && bytes[start..end].starts_with(&prefix), "{start}..{end}");
+        assert_eq!(written_bytes(&world, 0), 4, "a prefix needs no flush");
+        assert_eq!(file.read(start as u64, end - start).unwrap(), bytes[start..end]);
+    }
+}
+
+#[test]
+fn file_that_is_synced_with_a_staged_file_bypasses_the_journal() {
+    let mut world = journaled(0);
+    world.write(0, 51);
+    let staged = world.disk.create(&Path::new(ROOT).join("staged"), 0).unwrap();
+    world.disk.sync_many(&[staged, Arc::clone(&world.files[0].file)], &[]).unwrap();
+    assert!(!is_journaled(&world, 0));
+    assert_eq!(written_bytes(&world, 0), 51);
+}
+
+#[test]
+fn files_are_synced_in_place_when_a_record_cannot_be_written() {
+    let mut world = journaled(0);
+    world.write(0, 51);
+    world.sim.fail_next(SimOp::Write, io::ErrorKind::Other);
+    assert!(world.sync(&[0, 1]));
+    assert_eq!(written_bytes(&world, 0), 51);
+    world.write(0, 51);
+    assert!(world.sync(&[0, 1]));
+    world.sim.crash();
+    world.reopen();
+}
+
+#[test]
+fn background_checkpoint_frees_the_full_half_only() {
+    let mut world = journaled(0);
+    for file in [0, 0, 0, 0, 1] {
+        world.write(file, 901);
+        assert!(world.sync(&[0, 1]));
+    }
+    assert!(is_journaled(&world, 0));
+    world.disk.checkpoint_full_half(Duration::ZERO).unwrap();
+    assert!(!is_journaled(&world, 0) && is_journaled(&world, 1));
+    world.sim.crash();
+    world.reopen();
+}
+
+#[test]
+fn renaming_from_or_onto_a_journaled_path_checkpoints_it() {
+    for (from, to) in [(0, 2), (2, 0)] {
+        let world = journaled(1);
+        world.disk.rename(&path(from), &path(to)).unwrap();
+        assert!(!is_journaled(&world, 0));
+    }
+}
+
+#[test]
+fn removed_directory_releases_its_files() {
+    let mut world = journaled(1);
+    world.write(0, 51);
+    let lease = world.files[0].file.lease().unwrap();
+    world.files.clear();
+    world.disk.remove_dir_all(&Path::new(ROOT).join("group")).unwrap();
+    assert!(!lease.is_held() && !world.disk.exists(&path(0)));
+}
+
+#[test]
+fn sync_of_a_removed_directory_does_not_stop_the_disk() {
+    let mut world = journaled(0);
+    let error = world.disk.sync_dir(&Path::new(ROOT).join("removed")).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::NotFound);
+    world.write(0, 51);
+    let (file, removed) = (Arc::clone(&world.files[0].file), Path::new(ROOT).join("removed"));
+    world.disk.sync_many(&[file], &[removed]).unwrap_err();
+    // The failed sync left the append for the next one.
+    world.disk.check_invariants();
+    assert!(world.sync(&[0, 1]));
+    world.sim.crash();
+    world.reopen();
+}
+
+#[test]
+fn newer_header_wins_if_power_fails_between_its_two_copies() {
+    for stale_at in [0, 4096] {
+        let world = journaled(2);
+        let file = world.sim.open(&journal_path(), 0).unwrap();
+        let stale = file.read(stale_at, 32).unwrap();
+        record::begin(&*file, HalfId::new(9)).unwrap();
+        file.write_at(stale_at, &[&stale]).unwrap();
+        let contents = record::read(&*file, &journal_path()).unwrap();
+        assert_eq!((contents.generation, contents.pieces().count()), (9, 0));
+    }
+}
+
+#[test]
+fn unreadable_range_at_the_end_of_the_records_is_corrupt() {
+    let sim = SimDisk::new(1);
+    let path = Path::new("journal");
+    let file = sim.create(path, 0).unwrap();
+    record::begin(&*file, HalfId { generation: 1, salt: 7 }).unwrap();
+    // This record ends with the first read window, so the next one could start in the second.
+    let bytes = vec![1; (64 << 10) - FIRST_RECORD - 57];
+    let pieces = [Piece { path: Path::new("a"), offset: 0, bytes: &bytes }];
+    file.allocate(128 << 10).unwrap();
+    record::write(&*file, FIRST_RECORD as u64, 7, 0, &pieces, [record::checksum(pieces)]).unwrap();
+    assert_eq!(record::read(&*file, path).unwrap().pieces().count(), 1);
+    sim.fail_after(SimOp::Read, 1, io::ErrorKind::Other);
+    assert!(record::read(&*file, path).unwrap_err().is_corrupt());
+}
+
+#[test]
+fn generations_ascend_across_restarts() {
+    let mut world = journaled(1);
+    let generations = |world: &World| {
+        FILE_NAMES.map(|name| {
+            let path = Path::new(ROOT).join(name);
+            record::read(&*world.sim.open(&path, 0).unwrap(), &path).unwrap().generation
+        })
+    };
+    assert_eq!(generations(&world), [1, 2]);
+    world.disk.checkpoint_all().unwrap();
+    assert_eq!(generations(&world), [3, 2]);
+    world.reopen();
+    assert_eq!(generations(&world), [4, 5]);
+}

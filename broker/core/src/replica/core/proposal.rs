@@ -150,6 +150,37 @@ impl ProposalBody {
         }
     }
 
+    /// Whether a mirrored partition rejects this proposal.
+    pub(super) fn is_client_write(&self) -> bool {
+        matches!(
+            self,
+            Self::Batch { .. }
+                | Self::Conditional { .. }
+                | Self::Marker { .. }
+                | Self::ClaimFence(_)
+        )
+    }
+
+    /// Returns the only leader epoch in which this proposal may be appended, if there is one.
+    pub(super) fn required_leader_epoch(&self) -> Option<u64> {
+        match self {
+            Self::Batch { conditions, .. } | Self::Conditional { conditions, .. } => {
+                conditions.leader_epoch
+            }
+            Self::Marker { leader_epoch, .. } => *leader_epoch,
+            Self::Queues { leader_epoch, .. } => Some(*leader_epoch),
+            Self::MirrorAppend(append) => Some(append.leader_epoch),
+            Self::Remote(change) => Some(change.leader_epoch),
+            Self::ClaimFence(_)
+            | Self::RetireRelays(_)
+            | Self::MirrorTrim(_)
+            | Self::MirrorStop
+            | Self::Command(_)
+            | Self::AdvanceLogStart(_)
+            | Self::Members(_) => None,
+        }
+    }
+
     /// Returns the size of a payload that may be large, or 0 for other proposals.
     pub(super) fn batch_bytes(&self) -> u64 {
         match self {

@@ -3,20 +3,19 @@
 //!
 //! Proposals that arrive together become a single raft step. `ready.rs` appends them to the log.
 
+mod control;
 mod mirror;
 
 use bytes::Bytes;
 use highwater_proto::batch::{BatchHeader, stamp_append_time};
-use highwater_proto::internal::AdvanceLogStart;
 use highwater_proto::v1::Acks;
-use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::conditions::DeferredError;
 use super::ready::AppendKind;
 use super::waiters::Waiter;
 use super::{
-    Appended, COMMAND_BYTES_MAX, Conditions, Core, CoreResponse, EARLY_ACK_BYTES_MAX, Effects,
+    Appended, Conditions, Core, CoreResponse, EARLY_ACK_BYTES_MAX, Effects, Expectations,
     FirstSequence, Proposal, ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
 };
 use crate::error::{BrokerError, TransactionErrorKind, check_feature_level};
@@ -26,7 +25,6 @@ use crate::replica::state::marker::Marker;
 use crate::replica::state::marker_entry::MARKER_ENTRY_BYTES_MAX;
 use crate::replica::state::mirror::MirrorStatus;
 use crate::replica::state::producers::RememberedBatch;
-use crate::replica::state::queue_relays::encode_retired;
 use crate::replica::state::transactions::{EntryPosition, MarkerAction};
 use crate::time::JUMP_MS_MIN;
 
@@ -111,164 +109,116 @@ impl Core {
         draft: &mut Draft,
         effects: &mut Effects,
     ) -> Result<(), BrokerError> {
+        self.check_proposal(&proposal.body, draft)?;
+        let token = proposal.token;
+        match proposal.body {
+            ProposalBody::Batch { batch: bytes, ref header, acks, ref conditions } => {
+                let batch = ClientBatch { bytes, header, acks, conditions, expected: None };
+                self.draft_client_batch(token, batch, draft, effects)
+            }
+            ProposalBody::Conditional {
+                batch: bytes,
+                ref header,
+                ref conditions,
+                ref expected,
+            } => {
+                let acks = Acks::QuorumFsync;
+                let batch =
+                    ClientBatch { bytes, header, acks, conditions, expected: Some(expected) };
+                self.draft_client_batch(token, batch, draft, effects)
+            }
+            ProposalBody::Marker { marker, orphan_at, .. } => {
+                self.draft_marker(token, marker, orphan_at, draft, effects)
+            }
+            ProposalBody::ClaimFence(name) => self.draft_claim(token, name, draft),
+            ProposalBody::Queues { entry, .. } => self.draft_queues(token, entry, draft),
+            ProposalBody::RetireRelays(owners) => self.draft_retired_relays(token, &owners, draft),
+            ProposalBody::Command(command) => self.draft_command(token, command, draft),
+            ProposalBody::MirrorAppend(append) => self.draft_mirrored(token, &append, draft),
+            ProposalBody::MirrorStop => self.draft_mirror_stop(token, draft),
+            ProposalBody::MirrorTrim(offset) => self.draft_mirror_trim(token, offset, draft),
+            ProposalBody::Remote(change) => self.draft_remote(token, &change, draft, effects),
+            ProposalBody::AdvanceLogStart(offset) => self.draft_log_start(token, offset, draft),
+            ProposalBody::Members(change) => self.draft_members(token, &change, draft),
+        }
+    }
+
+    /// Makes the checks that several kinds of proposals share.
+    #[inline]
+    fn check_proposal(&self, body: &ProposalBody, draft: &Draft) -> Result<(), BrokerError> {
         // Writing an earlier proposal may have failed.
         if self.quarantined.is_some() {
             return Err(BrokerError::OutcomeUnknown {
                 why: "the replica was quarantined while earlier batches were appended",
             });
         }
-        let token = proposal.token;
-        let needed = proposal.body.required_feature_level();
-        check_feature_level("this", needed, self.feature_level)?;
-        let (kind, data, acks) = match proposal.body {
-            ProposalBody::Batch { .. }
-            | ProposalBody::Conditional { .. }
-            | ProposalBody::Marker { .. }
-            | ProposalBody::ClaimFence(_)
-                if draft.is_mirroring() =>
-            {
-                return Err(mirror::read_only());
-            }
-            ProposalBody::Batch {
-                conditions: Conditions { leader_epoch: Some(term), .. }, ..
-            }
-            | ProposalBody::Conditional {
-                conditions: Conditions { leader_epoch: Some(term), .. },
-                ..
-            }
-            | ProposalBody::Marker { leader_epoch: Some(term), .. }
-            | ProposalBody::Queues { leader_epoch: term, .. }
-                if term != self.raw.raft.term =>
-            {
-                return Err(BrokerError::NotLeader { leader: self.leader_node() });
-            }
-            ProposalBody::Batch {
-                conditions: Conditions { base_offset: Some(at), .. }, ..
-            } if at != draft.next_offset => {
-                let why = format!(
-                    "the partition ends at offset {}, not at {at}: another client has written to it",
-                    draft.next_offset
-                );
-                return Err(BrokerError::InvalidArgument { field: "from".to_owned(), why });
-            }
-            ProposalBody::Batch { header, conditions, .. }
-            | ProposalBody::Conditional { header, conditions, .. }
-                if conditions.is_retry_only =>
-            {
-                match self.require_original(&header, &conditions) {
-                    Ok(original) => self.respond_as_duplicate(
-                        token,
-                        original,
-                        Acks::QuorumFsync,
-                        draft,
-                        effects,
-                    ),
-                    Err(error) => draft.defer_error(token, error),
-                }
-                return Ok(());
-            }
-            ProposalBody::Batch { batch, header, acks, conditions } => {
-                // A transaction must not commit with a batch that was acknowledged and then lost.
-                let acks = if header.is_transactional() { Acks::QuorumFsync } else { acks };
-                if let Some(original) = self.check_producer(&header, &conditions)? {
-                    self.respond_as_duplicate(token, original, acks, draft, effects);
-                    return Ok(());
-                }
-                return self.draft_batch(token, batch, &header, acks, &conditions, draft);
-            }
-            ProposalBody::Conditional { batch, header, conditions, expected } => {
-                let acks = Acks::QuorumFsync;
-                match self.check_expectations(&header, &conditions, &expected, draft.next_offset) {
-                    Ok(None) => {
-                        self.draft_batch(token, batch, &header, acks, &conditions, draft)?
-                    }
-                    Ok(Some(original)) => {
-                        self.respond_as_duplicate(token, original, acks, draft, effects)
-                    }
-                    Err(error) => draft.defer_error(token, error),
-                }
-                return Ok(());
-            }
-            ProposalBody::ClaimFence(name) => {
-                self.check_is_partition()?;
-                if !self.reserve.is_intact() {
-                    return Err(BrokerError::DiskFull);
-                }
-                // Check before staging: a claim that is not drafted must not fence anything.
-                let uncommitted = self.tail().unapplied_bytes();
-                draft.check_uncommitted_limit(name.len() as u64, uncommitted)?;
-                self.derived.fences.stage(name.clone(), draft.next_index);
-                draft.has_ordinary_batches = true;
-                (EntryKind::Fence, name.into(), Acks::QuorumFsync)
-            }
-            ProposalBody::Marker { marker, orphan_at, .. } => {
-                return self.draft_marker(token, marker, orphan_at, draft, effects);
-            }
-            ProposalBody::Queues { entry, .. } => {
-                self.check_is_partition()?;
-                // Acknowledgements may use the reserve, because they let retention free space.
-                if !self.reserve.is_intact() && !self.reserve.draw(entry.len() as u64) {
-                    return Err(BrokerError::DiskFull);
-                }
-                (EntryKind::Queues, entry, Acks::QuorumFsync)
-            }
-            ProposalBody::RetireRelays(owners) => {
-                self.check_is_partition()?;
-                (EntryKind::RetireRelays, encode_retired(&owners), Acks::QuorumFsync)
-            }
-            ProposalBody::Command(command) if command.len() > COMMAND_BYTES_MAX => {
-                return Err(BrokerError::TooLarge {
-                    what: "metadata command",
-                    bytes: command.len() as u64,
-                    bytes_max: COMMAND_BYTES_MAX as u64,
-                    setting: "fixed",
-                });
-            }
-            ProposalBody::Command(command) => (EntryKind::Command, command, Acks::QuorumFsync),
-            ProposalBody::MirrorAppend(append) => {
-                return self.draft_mirrored(token, &append, draft);
-            }
-            ProposalBody::MirrorStop => return self.draft_mirror_stop(token, draft),
-            ProposalBody::MirrorTrim(_) if !draft.is_mirroring() => {
-                return Err(mirror::not_mirrored());
-            }
-            ProposalBody::Remote(change) => {
-                self.check_is_partition()?;
-                let Some(entry) = self.remote_entry(&change)? else {
-                    effects.responses.push((token, Ok(CoreResponse::RemoteChanged(false))));
-                    return Ok(());
-                };
-                (EntryKind::Remote, entry, Acks::QuorumFsync)
-            }
-            ProposalBody::AdvanceLogStart(offset) | ProposalBody::MirrorTrim(offset) => {
-                let entry = AdvanceLogStart { log_start_offset: offset };
-                (EntryKind::AdvanceLogStart, entry.encode_to_vec().into(), Acks::QuorumFsync)
-            }
-            ProposalBody::Members(change) => {
-                self.check_members_change(&change)?;
-                if draft.entries.iter().any(|entry| entry.entry_type != EntryType::EntryNormal) {
-                    return Err(BrokerError::NotReady {
-                        why: "another membership change of the partition is in progress".into(),
-                    });
-                }
-                (EntryKind::Members, change.encode_to_vec().into(), Acks::QuorumFsync)
-            }
-        };
-        draft.check_uncommitted_limit(data.len() as u64, self.tail().unapplied_bytes())?;
-        draft.push(kind, data, 0);
-        draft.waiters.push(Waiter {
-            token,
-            index: draft.next_index - 1,
-            acks,
-            appended: Appended {
-                base_offset: draft.next_offset,
-                leader_epoch: self.raw.raft.term,
-                duplicate: false,
-                append_time_ms: draft.append_time_ms,
-            },
-            awaits_apply: !matches!(kind, EntryKind::Queues | EntryKind::RetireRelays),
-        });
+        check_feature_level("this", body.required_feature_level(), self.feature_level)?;
+        if draft.is_mirroring() && body.is_client_write() {
+            return Err(mirror::read_only());
+        }
+        if body.required_leader_epoch().is_some_and(|epoch| epoch != self.raw.raft.term) {
+            return Err(BrokerError::NotLeader { leader: self.leader_node() });
+        }
         Ok(())
+    }
+
+    /// Appends a client's batch, or responds to it as a duplicate or with a deferred error.
+    #[inline]
+    fn draft_client_batch(
+        &mut self,
+        token: u64,
+        batch: ClientBatch<'_>,
+        draft: &mut Draft,
+        effects: &mut Effects,
+    ) -> Result<(), BrokerError> {
+        let acks = batch.required_acks();
+        match self.decide_batch(&batch, draft.next_offset)? {
+            BatchAction::Append => {
+                self.draft_batch(token, batch.bytes, batch.header, acks, batch.conditions, draft)?;
+            }
+            BatchAction::Duplicate(original) => {
+                self.respond_as_duplicate(token, original, acks, draft, effects);
+            }
+            BatchAction::DeferError(error) => draft.defer_error(token, error),
+        }
+        Ok(())
+    }
+
+    /// Decides what to do with a batch that would be appended at `next_offset`. An error is sent to
+    /// the client immediately.
+    #[inline]
+    fn decide_batch(
+        &self,
+        batch: &ClientBatch<'_>,
+        next_offset: u64,
+    ) -> Result<BatchAction, BrokerError> {
+        let ClientBatch { header, conditions, expected, .. } = *batch;
+        if expected.is_none()
+            && let Some(at) = conditions.base_offset
+            && at != next_offset
+        {
+            let why = format!(
+                "the partition ends at offset {next_offset}, not at {at}: another client has written to it"
+            );
+            return Err(BrokerError::InvalidArgument { field: "from".to_owned(), why });
+        }
+        if conditions.is_retry_only {
+            return Ok(match self.require_original(header, conditions) {
+                Ok(original) => BatchAction::Duplicate(original),
+                Err(error) => BatchAction::DeferError(error),
+            });
+        }
+        if let Some(expected) = expected {
+            return Ok(match self.check_expectations(header, conditions, expected, next_offset) {
+                Ok(None) => BatchAction::Append,
+                Ok(Some(original)) => BatchAction::Duplicate(original),
+                Err(error) => BatchAction::DeferError(error),
+            });
+        }
+        Ok(match self.check_producer(header, conditions)? {
+            None => BatchAction::Append,
+            Some(original) => BatchAction::Duplicate(original),
+        })
     }
 
     /// Adds a batch that has passed its checks to the draft, if there is capacity for it.
@@ -523,6 +473,7 @@ impl Core {
             return Err(self.reject(draft.waiters, Rejection::DiskFull, effects));
         }
         let last_index = draft.next_index - 1;
+        debug_assert!(draft.waiters.iter().all(|waiter| waiter.index <= last_index));
         let mut message = Message { from: self.replica, ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
         message.set_entries(draft.entries.into_iter().collect());
@@ -569,6 +520,35 @@ impl Core {
             Rejection::NotLeader => BrokerError::NotLeader { leader: self.leader_node() },
         }
     }
+}
+
+/// A client's validated batch, and the terms on which it is appended.
+struct ClientBatch<'a> {
+    bytes: Bytes,
+    header: &'a BatchHeader,
+    acks: Acks,
+    conditions: &'a Conditions,
+    /// Set for a conditional batch.
+    expected: Option<&'a Expectations>,
+}
+
+impl ClientBatch<'_> {
+    fn required_acks(&self) -> Acks {
+        // A transaction must not commit with a batch that was acknowledged and then lost.
+        if self.header.is_transactional() || self.conditions.is_retry_only {
+            return Acks::QuorumFsync;
+        }
+        self.acks
+    }
+}
+
+/// What to do with a client's batch.
+enum BatchAction {
+    Append,
+    /// The batch is in the log or the draft already, and shares the outcome of this original.
+    Duplicate(EntryPosition),
+    /// A condition has failed. The error describes the log, so it waits until that is committed.
+    DeferError(BrokerError),
 }
 
 /// Why a draft was rejected.

@@ -36,9 +36,6 @@ impl Core {
     /// applied, because the log start only advances.
     #[cold]
     pub(super) fn remote_entry(&self, change: &RemoteChange) -> Result<Option<Bytes>, BrokerError> {
-        if change.leader_epoch != self.raw.raft.term {
-            return Err(BrokerError::NotLeader { leader: self.leader_node() });
-        }
         if change.predecessor != self.remote_pointer() {
             return Ok(None);
         }

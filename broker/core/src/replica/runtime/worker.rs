@@ -5,6 +5,7 @@
 //! never waits for an fsync or a socket.
 
 mod flush;
+mod inputs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,28 +14,24 @@ use std::time::Duration;
 
 use highwater_proto::internal::PeerBatch;
 use highwater_storage::DiskReserve;
-use raft::eraftpb::Message;
 use tokio::sync::mpsc;
 
 pub(crate) use self::flush::Output;
 use super::delayed_commits::DelayedCommits;
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
 use super::id_map::IdMap;
-use super::input::{GroupSyncPoint, Input, MaySync, Queue};
+use super::input::{Input, MaySync, Queue};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
 use super::pending_requests::PendingRequests;
-use super::responder::Responder;
 use super::sync_pacer::SyncUrgency;
 use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
 use super::worker_replica::Replica;
 use crate::env::Clock;
-use crate::error::BrokerError;
 use crate::metrics::{Metrics, WriteStage};
 use crate::replica::cleanup::retention;
 use crate::replica::core::{Core, Effects, Proposal, ProposalBody};
 use crate::replica::files::full_disk::DiskMonitor;
 use crate::replica::options::{PeerSender, SegmentTransfer};
-use crate::replica::watch::Wakeups;
 use crate::time::{ClusterClock, TimeReport};
 
 /// Retention checks between two deletions of acknowledged records within a segment.
@@ -141,11 +138,10 @@ impl Worker {
         }
         let urgency = inputs.iter().filter_map(Input::sync_urgency).max();
         for input in inputs.drain(..) {
-            if matches!(input, Input::Stop) {
+            if self.handle(input).is_break() {
                 self.finish();
                 return IterationResult::Stopped;
             }
-            self.handle(input);
         }
         self.inputs = inputs;
         let now = self.now;
@@ -173,221 +169,6 @@ impl Worker {
             self.inbox.wake();
         }
         result
-    }
-
-    fn handle(&mut self, input: Input) {
-        match input {
-            Input::Step { group, node, message, wants_appended, urgency: _ } => {
-                if let Some(message) = self.defer_if_files_needed(group, node, message) {
-                    self.with_core(group, |core, effects| {
-                        let from = message.from;
-                        let checked = core.check_sender_node(from, node);
-                        let outcome =
-                            checked.and_then(|()| core.step(message, wants_appended, effects));
-                        log_rejection(group, from, outcome);
-                    });
-                }
-            }
-            Input::PeerAppended { node, ack } => {
-                self.with_core(ack.group_id, |core, effects| {
-                    let checked = core.check_sender_node(ack.from_replica, node);
-                    let outcome = checked.map(|()| core.peer_appended(&ack, effects));
-                    log_rejection(ack.group_id, ack.from_replica, outcome);
-                });
-            }
-            Input::Quiesce { node, incoming } => {
-                self.with_core(incoming.group_id, |core, effects| {
-                    let outcome = core.check_sender_node(incoming.from_replica, node);
-                    let outcome = outcome.map(|()| core.step_quiesce(&incoming, effects));
-                    log_rejection(incoming.group_id, incoming.from_replica, outcome);
-                });
-            }
-            Input::Propose { group, body, response } => {
-                if let Some((token, replica)) = self.register_request(group, response) {
-                    replica.proposals.push(Proposal { token, body });
-                }
-            }
-            Input::ReadIndex { group, response } => {
-                if let Some((token, replica)) = self.register_request(group, response.into()) {
-                    replica.read_index_tokens.push(token);
-                }
-            }
-            Input::Progress { group, response } => {
-                let _ = response.send(self.replicas.get(&group).and_then(|it| it.core.progress()));
-            }
-            Input::Producers { group, response } => {
-                if let Some(replica) = self.replicas.get(&group) {
-                    let _ = response.send(replica.core.describe_producers());
-                }
-            }
-            Input::Queues { group, response } => {
-                if let Some(replica) = self.replicas.get(&group) {
-                    let _ = response.send(replica.core.queue_states().clone());
-                }
-            }
-            Input::QueueFloors { group, response } => {
-                if let Some(replica) = self.replicas.get(&group) {
-                    let _ = response.send(replica.core.queue_floors());
-                }
-            }
-            Input::RelayOwners { group, response } => {
-                if let Some(replica) = self.replicas.get(&group) {
-                    let _ = response.send(replica.core.relay_owners());
-                }
-            }
-            Input::MirrorPosition { group, response } => {
-                if let Some(replica) = self.replicas.get(&group) {
-                    let _ = response.send(replica.core.mirror_position());
-                }
-            }
-            Input::RetentionInputs { group, response } => {
-                if let Some(replica) = self.replicas.get(&group).filter(|it| it.core.is_leader()) {
-                    let wait_ms = replica.shared.transaction_wait_ms.load(Ordering::Relaxed);
-                    let now_ms = self.cluster_clock.retention_ms();
-                    let _ = response.send(replica.core.retention_inputs(wait_ms, now_ms));
-                }
-            }
-            Input::Synced(synced) => {
-                for GroupSyncPoint { group, number, point } in synced {
-                    self.with_core(group, |core, effects| core.persisted(number, &point, effects));
-                }
-            }
-            Input::Discard { group, stored } => {
-                self.with_core(group, |core, effects| {
-                    core.discard(stored.map(|stored| *stored), effects)
-                });
-            }
-            Input::Add(replica) => {
-                let group = replica.shared.group;
-                self.awake.remove(&group);
-                let known = self.replicas.entry(group).insert_entry(replica);
-                known.into_mut().core.set_feature_level(self.feature_level);
-                self.with_core(group, Core::start);
-            }
-            Input::Remove { group, done } => {
-                self.awake.remove(&group);
-                if let Some(replica) = self.replicas.remove(&group) {
-                    // Save the replica's progress, so that a later reopening knows which entries
-                    // were durable.
-                    self.save([&replica.core].into_iter());
-                    self.abandon(replica);
-                }
-                self.syncer.remove(group, done);
-            }
-            Input::Seal { group, done } => {
-                self.with_core(group, Core::seal);
-                let _ = done.send(());
-            }
-            Input::Compacted { group, staged, done } => {
-                let mut installed = false;
-                self.with_core(group, |core, effects| {
-                    installed = core.install_compacted(staged, effects)
-                });
-                let _ = done.send(installed);
-            }
-            Input::Received { group, message, staged } => {
-                if let Some(replica) = self.replicas.get_mut(&group) {
-                    replica.is_fetching_segments = false;
-                }
-                match staged {
-                    Ok(staged) => self.with_core(group, |core, effects| {
-                        let from = message.from;
-                        log_rejection(group, from, core.step_snapshot(message, staged, effects));
-                    }),
-                    Err(why) => {
-                        // The leader will send a new snapshot.
-                        tracing::warn!(group, %why, "the compacted segments of a snapshot could not be fetched");
-                    }
-                }
-            }
-            Input::Damaged { group, why } => {
-                self.with_core(group, |core, effects| core.quarantine_corrupt(why, effects));
-            }
-            Input::FeatureLevel(level) => {
-                self.feature_level = level;
-                self.replicas
-                    .values_mut()
-                    .for_each(|replica| replica.core.set_feature_level(level));
-            }
-            Input::Configure { group, settings } => {
-                if let Some(replica) = self.replicas.get_mut(&group) {
-                    replica.core.log_mut().set_segment_bytes(settings.segment_bytes);
-                    *replica.shared.settings.lock() = settings;
-                    replica.settings = settings;
-                }
-            }
-            Input::Transfer { group, to, response } => {
-                let mut chosen = None;
-                self.with_core(group, |core, effects| {
-                    chosen = core.transfer_leadership(to, effects)
-                });
-                let _ = response.send(chosen);
-            }
-            Input::Unreachable { node } => self.unreachable(node),
-            Input::Disconnected { node } => {
-                self.for_each_core(|core, effects| core.leader_lost(node, effects));
-            }
-            Input::Stop => {}
-        }
-    }
-
-    /// Registers a request and returns the token that its response will carry.
-    fn register_request(&mut self, group: u64, response: Responder) -> Option<(u64, &mut Replica)> {
-        let Some(replica) = self.replicas.get_mut(&group) else {
-            response.send(Err(BrokerError::NotLeader { leader: None }));
-            return None;
-        };
-        let token = self.pending.register(response, self.now);
-        mark_dirty(&mut self.dirty, replica);
-        Some((token, replica))
-    }
-
-    /// Returns the message, unless it is a snapshot whose compacted segments must be fetched first.
-    fn defer_if_files_needed(
-        &mut self,
-        group: u64,
-        from_node: u64,
-        message: Message,
-    ) -> Option<Message> {
-        let Some(replica) = self.replicas.get_mut(&group) else { return Some(message) };
-        let Some(manifest) = replica.core.segments_to_fetch(&message) else { return Some(message) };
-        if replica.is_fetching_segments {
-            return None;
-        }
-        tracing::info!(group, from_node, bytes = manifest.bytes(), "fetching compacted segments");
-        let inbox = Arc::clone(&self.inbox);
-        let transfer = SegmentTransfer {
-            group,
-            from_node,
-            receiver: replica.shared.reader.compacted.receiver(manifest),
-            done: Box::new(move |staged| inbox.push(Input::Received { group, message, staged })),
-        };
-        replica.is_fetching_segments = self.pulls.send(transfer).is_ok();
-        None
-    }
-
-    /// Fails all pending requests of a removed replica.
-    fn abandon(&mut self, mut replica: Box<Replica>) {
-        replica.core.abandon(&mut replica.effects);
-        for quiesce in std::mem::take(&mut replica.effects.quiesces) {
-            if let Some(node) = replica.core.node_of(quiesce.to_replica) {
-                self.outbox
-                    .send(node, PeerBatch { quiesces: vec![quiesce], ..PeerBatch::default() });
-            }
-        }
-        let proposals = replica.proposals.into_iter().map(|proposal| proposal.token);
-        for token in proposals.chain(replica.read_index_tokens) {
-            let rejection = BrokerError::NotLeader { leader: None };
-            replica.effects.responses.push((token, Err(rejection)));
-        }
-        self.pending.respond(replica.effects.responses, self.now, &self.metrics);
-        // Wake the readers that wait for its records.
-        let mut wakeups = Wakeups::default();
-        replica.shared.view.send_modify(|view| {
-            view.is_leader = false;
-            view.is_in_service = false;
-            replica.shared.watchers.fire(&mut wakeups);
-        });
     }
 
     /// Calls a core and marks it for this iteration's flush.
@@ -517,16 +298,6 @@ impl Worker {
         }
     }
 
-    fn unreachable(&mut self, node: u64) {
-        for replica in self.replicas.values_mut().filter(|replica| replica.core.is_leader()) {
-            let members = replica.core.nodes().iter().filter(|(_, on)| **on == node);
-            let replicas_on_node: Vec<u64> = members.map(|(id, _)| *id).collect();
-            for id in replicas_on_node {
-                replica.core.peer_unreachable(id);
-            }
-        }
-    }
-
     fn propose(&mut self) {
         let now_ms = self.cluster_clock.wall_ms();
         for group in &self.dirty {
@@ -599,12 +370,6 @@ impl Worker {
     fn finish(&mut self) {
         self.save(self.groups().iter().map(|group| &self.replicas[group].core));
         self.syncer.submit(SyncRequest { journal: true, ..SyncRequest::default() }, MaySync::No);
-    }
-}
-
-fn log_rejection(group: u64, from: u64, outcome: Result<(), String>) {
-    if let Err(why) = outcome {
-        tracing::debug!(group, from, %why, "rejected a message from a peer");
     }
 }
 

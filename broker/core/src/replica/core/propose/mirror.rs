@@ -23,7 +23,7 @@ pub(super) fn read_only() -> BrokerError {
 
 /// Returns the error for a mirror's write to a partition that it does not own.
 #[cold]
-pub(super) fn not_mirrored() -> BrokerError {
+fn not_mirrored() -> BrokerError {
     let why = "the partition is not being mirrored".to_owned();
     BrokerError::InvalidArgument { field: "mirror".to_owned(), why }
 }
@@ -38,9 +38,6 @@ impl Core {
         draft: &mut Draft,
     ) -> Result<(), BrokerError> {
         self.check_is_partition()?;
-        if append.leader_epoch != self.raw.raft.term {
-            return Err(BrokerError::NotLeader { leader: self.leader_node() });
-        }
         let end = draft.next_offset;
         if !draft.mirror.map_or(end == 0, MirrorStatus::is_mirroring) {
             return Err(not_mirrored());
@@ -74,6 +71,19 @@ impl Core {
         status.stopped_at = status.stopped_at.or(Some(draft.next_offset));
         self.draft_status(token, status, draft);
         Ok(())
+    }
+
+    /// Drafts a new log start offset, unless the mirror has stopped.
+    pub(super) fn draft_mirror_trim(
+        &self,
+        token: u64,
+        offset: u64,
+        draft: &mut Draft,
+    ) -> Result<(), BrokerError> {
+        if !draft.is_mirroring() {
+            return Err(not_mirrored());
+        }
+        self.draft_log_start(token, offset, draft)
     }
 
     /// Drafts a `Mirror` entry whose response has the offset after the mirror's records.

@@ -10,7 +10,8 @@
 //! raft's `Ready`, `reads.rs` confirms leadership, `quiesce.rs` puts idle groups to sleep,
 //! `discard.rs` drops old segments, `transactions.rs` derives the stable offset, `early_acks.rs`
 //! acknowledges unsynced entries, `redundant_messages.rs` saves messages, `remote.rs` tracks what
-//! is in the remote store, and `open.rs` creates and recovers a replica.
+//! is in the remote store, `open.rs` creates and recovers a replica, and `invariants.rs` has the
+//! assertions.
 
 mod conditions;
 #[cfg(test)]
@@ -23,6 +24,7 @@ mod forged_message_tests;
 mod full_disk_tests;
 #[cfg(test)]
 mod install_tests;
+mod invariants;
 mod members;
 #[cfg(test)]
 mod members_tests;
@@ -634,6 +636,8 @@ impl Core {
                 why: "the replica was quarantined before the batch was committed",
             });
             self.fail_reads(effects);
+        } else if cfg!(debug_assertions) {
+            self.check_positions();
         }
     }
 

@@ -3,6 +3,7 @@
 //! Such entries must survive a killed process, but a partition's log buffers small appends. Every
 //! early acknowledgement therefore flushes the log first.
 
+use highwater_proto::v1::Acks;
 use highwater_storage::StorageError;
 
 use super::waiters::Waiter;
@@ -72,6 +73,7 @@ impl Core {
 
     /// Acknowledges an `acks=leader` batch that is in the log.
     pub(super) fn acknowledge_appended(&mut self, waiter: Waiter, effects: &mut Effects) {
+        debug_assert!(waiter.acks == Acks::Leader && !waiter.awaits_apply);
         let response = match self.flush_or_quarantine(effects) {
             true => Ok(CoreResponse::Appended(waiter.appended)),
             false => Err(BrokerError::OutcomeUnknown {
@@ -96,7 +98,6 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-    use highwater_proto::v1::Acks;
     use highwater_storage::SimOp;
 
     use super::*;

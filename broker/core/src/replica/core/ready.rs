@@ -147,6 +147,7 @@ impl Core {
         let now = self.hard_state();
         let changed =
             (now.term, now.vote) != (self.saved_hard_state.term, self.saved_hard_state.vote);
+        debug_assert!(now.term >= self.saved_hard_state.term, "a term never decreases");
         changed.then(|| {
             self.saved_hard_state = now;
             now
@@ -180,6 +181,7 @@ impl Core {
         effects: &mut Effects,
     ) {
         for message in messages {
+            debug_assert!(!self.has_unsynced_vote(&message), "{message:?} is sent before its sync");
             let wants = wants_appended && message.get_msg_type() == MessageType::MsgAppend;
             effects.messages.push(OutboundMessage { message, wants_appended: wants });
         }
@@ -199,6 +201,7 @@ impl Core {
     /// Appends entries in order, first truncating any that they replace.
     fn append(&mut self, entries: &[Entry], effects: &mut Effects) -> Result<(), StorageError> {
         let first = entries[0].index;
+        debug_assert!(first <= self.tail().last_index() + 1, "raft left a gap before {first}");
         if first <= self.tail().last_index() {
             self.truncate(first)?;
         }
@@ -408,6 +411,7 @@ impl Core {
 
     fn apply(&mut self, committed: &[Entry], effects: &mut Effects) -> Result<(), StorageError> {
         let Some(last) = committed.last() else { return Ok(()) };
+        debug_assert!(last.index <= self.raw.raft.raft_log.committed);
         for entry in committed {
             self.apply_one(entry, effects)?;
         }

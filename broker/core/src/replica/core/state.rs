@@ -132,6 +132,16 @@ impl PartitionState {
         }
     }
 
+    /// Panics unless this can be the state of a log that ends at `last_index`, with nothing staged.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(super) fn check_invariants(&self, last_index: u64) {
+        self.producers.check_invariants(last_index);
+        self.transactions.check_invariants(last_index);
+        self.fences.check_invariants(last_index);
+        self.keyed_batches.check_invariants(last_index);
+        self.queues.by_id.values().for_each(queues::QueueState::check_invariants);
+    }
+
     /// Returns this state as the checkpoint after entry `index`. The `replica` file must reflect
     /// the control entries up to `applied_index`.
     pub(super) fn checkpoint(

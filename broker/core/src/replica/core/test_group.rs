@@ -187,6 +187,7 @@ impl Group {
             }
             packets.extend(self.execute_effects(to, effects));
         }
+        self.members.values().for_each(|member| member.core.check_invariants());
     }
 
     /// Copies the compacted segments that `to` needs before it can step a snapshot.

@@ -39,6 +39,7 @@ impl EndingTransactions {
         if let Some(change) = change {
             self.has_changed = true;
             if let TransactionChange::Ended(open) = change {
+                debug_assert!(self.ending.back().is_none_or(|(last, _)| *last < offset));
                 self.ending.push_back((offset, open));
             }
         }
@@ -48,6 +49,15 @@ impl EndingTransactions {
     pub(super) fn committed(&mut self, high_watermark: u64) {
         while self.ending.pop_front_if(|(offset, _)| *offset < high_watermark).is_some() {
             self.has_changed = true;
+        }
+    }
+
+    /// Panics unless the markers are in order, and at `uncommitted` offsets.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(super) fn check_invariants(&self, uncommitted: std::ops::Range<u64>) {
+        assert!(self.ending.iter().is_sorted_by(|a, b| a.0 < b.0));
+        for (offset, open) in &self.ending {
+            assert!(uncommitted.contains(offset) && open.first_offset < *offset);
         }
     }
 

@@ -73,7 +73,8 @@ pub(super) struct Waiters {
 impl Waiters {
     pub(super) fn insert(&mut self, waiter: Waiter) {
         if waiter.awaits_apply {
-            self.applied.insert(waiter.index, waiter.token);
+            let replaced = self.applied.insert(waiter.index, waiter.token);
+            debug_assert!(replaced.is_none(), "two proposals have index {}", waiter.index);
             return;
         }
         self.quorum += usize::from(waiter.acks == Acks::Quorum);
@@ -130,6 +131,16 @@ impl Waiters {
         if let Some(token) = self.applied.remove(&index) {
             effects.responses.push((token, outcome));
         }
+    }
+
+    /// Panics unless the waiters are in order, and wait for entries that are in the log.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(super) fn check_invariants(&self, committed: u64, last_index: u64) {
+        let batches = || self.batches.iter();
+        assert!(batches().is_sorted_by_key(|waiter| waiter.index));
+        assert!(batches().all(|waiter| committed < waiter.index && waiter.index <= last_index));
+        assert_eq!(batches().filter(|waiter| waiter.acks == Acks::Quorum).count(), self.quorum);
+        assert!(self.applied.keys().all(|index| *index <= last_index));
     }
 
     /// Fails all waiters, because this replica will not learn their outcome.

@@ -115,6 +115,22 @@ impl LogTail {
         indexes.map(placeholder).collect()
     }
 
+    /// Panics unless this summary matches `log`.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(crate) fn check_invariants(&self, log: &Log) {
+        let reader = log.reader();
+        assert_eq!(self.last_term, log.last_term());
+        assert!(self.unapplied.len() as u64 <= self.last_index + 1 - self.first_index);
+        assert_eq!(
+            self.unapplied.iter().map(|entry| entry.bytes).sum::<u64>(),
+            self.unapplied_bytes
+        );
+        assert!(self.unapplied.back().is_none_or(|last| last.end_offset == log.next_offset()));
+        for (entry, index) in self.unapplied.iter().rev().zip((0..=self.last_index).rev()) {
+            assert_eq!(reader.term(index), Some(entry.term), "entry {index}");
+        }
+    }
+
     fn get(&self, index: u64) -> Option<&UnappliedEntry> {
         let from_end = usize::try_from(self.last_index.checked_sub(index)?).ok()?;
         self.unapplied.iter().nth_back(from_end)

@@ -61,6 +61,13 @@ impl Fences {
         }
     }
 
+    /// Panics unless this can be the state of a log that ends at `last_index`, with nothing staged.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(crate) fn check_invariants(&self, last_index: u64) {
+        assert!(self.staged.is_empty() && self.epochs.len() <= FENCES_MAX);
+        assert!(self.epochs.values().all(|epoch| *epoch <= last_index));
+    }
+
     pub(crate) fn to_proto(&self) -> BTreeMap<String, u64> {
         self.epochs.clone()
     }

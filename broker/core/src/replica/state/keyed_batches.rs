@@ -136,6 +136,16 @@ impl KeyedBatches {
         {
             self.by_id.remove(&oldest);
         }
+        debug_assert_eq!(self.order.len(), self.by_id.len());
+    }
+
+    /// Panics unless this can be the state of a log that ends at `last_index`, with nothing staged.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(crate) fn check_invariants(&self, last_index: u64) {
+        assert!(self.staged.is_empty() && self.order.len() <= KEYS_MAX);
+        assert_eq!(self.order.len(), self.by_id.len());
+        let indexes = self.order.iter().map(|id| self.by_id[id].at.index);
+        assert!(indexes.chain([last_index + 1]).is_sorted_by(|a, b| a < b));
     }
 
     /// Encodes the table as `ReplicaCheckpoint.keyed_batches`.

@@ -56,6 +56,14 @@ impl OffsetSet {
             .take_while(|range| !range.is_empty())
     }
 
+    /// Panics if the type's invariant is violated, or the length is wrong.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(crate) fn check_invariants(&self) {
+        let bounds = self.starts.iter().flat_map(|(end, start)| [start, end]);
+        assert!(bounds.is_sorted_by(|a, b| a < b), "{self:?}");
+        assert_eq!(self.ranges().map(|range| range.end - range.start).sum::<u64>(), self.len);
+    }
+
     fn ending_after(&self, offset: u64) -> impl Iterator<Item = Range<u64>> + '_ {
         self.starts.range((Excluded(offset), Unbounded)).map(|(end, start)| *start..*end)
     }

@@ -246,6 +246,26 @@ impl Producers {
         self.evicted_id_max
     }
 
+    /// Panics unless this can be the state of a log that ends at `last_index`, with nothing staged.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(crate) fn check_invariants(&self, last_index: u64) {
+        assert!(self.staged.is_empty());
+        assert_eq!(self.by_last_index.len(), self.by_id.len());
+        for (index, id) in &self.by_last_index {
+            assert_eq!(self.last_batch(*id).map(|(_, last)| last.index), Some(*index));
+        }
+        let follows = |a: &&RememberedBatch, b: &&RememberedBatch| {
+            sequence_add(a.last_sequence, 1) == b.first_sequence
+                && a.index < b.index
+                && a.base_offset < b.base_offset
+        };
+        for (id, Producer { batches, .. }) in self.by_id.iter().chain(&self.queue_relays) {
+            assert!((1..=BATCHES_REMEMBERED).contains(&batches.len()), "producer {id}");
+            assert!(batches.iter().is_sorted_by(follows), "producer {id}: {batches:?}");
+            assert!(batches.iter().all(|batch| batch.index <= last_index), "producer {id}");
+        }
+    }
+
     /// Exports the producer states for a checkpoint or snapshot.
     pub fn to_proto(&self) -> Vec<ProducerImage> {
         self.by_id

@@ -217,6 +217,16 @@ impl QueueState {
         self.reason_bytes
     }
 
+    /// Panics if the counts differ from the messages that they summarize.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(crate) fn check_invariants(&self) {
+        self.passed.check_invariants();
+        let reopened = self.failed.keys().filter(|offset| self.passed.contains(**offset)).count();
+        assert_eq!(reopened as u64, self.reopened);
+        let reason_bytes: usize = self.failed.values().map(|message| message.reason.len()).sum();
+        assert_eq!(reason_bytes, self.reason_bytes);
+    }
+
     pub fn apply(&mut self, change: &QueueChange, append_time_ms: i64) {
         if let Some(offset) = change.start_offset {
             *self = Self { start_offset: offset, passed: (0..offset).into(), ..Self::default() };

@@ -354,6 +354,28 @@ impl Transactions {
         }
     }
 
+    /// Panics unless this can be the state of a log that ends at `last_index`, with nothing staged.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(crate) fn check_invariants(&self, last_index: u64) {
+        assert!(self.staged.is_empty());
+        let mut open_count = 0;
+        let mut marker_count = 0;
+        for (id, known) in &self.by_id {
+            if let Some(open) = known.open {
+                assert_eq!(self.open.get(&open.first_offset), Some(&open));
+                open_count += 1;
+            }
+            if let Some(LastMarker { position, .. }) = known.last_marker {
+                assert_eq!(self.by_marker_offset.get(&position.offset), Some(id));
+                assert!(position.index <= last_index, "producer {id}");
+                assert!(known.open.is_none_or(|open| open.first_offset > position.offset));
+                marker_count += 1;
+            }
+        }
+        assert_eq!((self.open.len(), self.by_marker_offset.len()), (open_count, marker_count));
+        assert!(open_count <= OPEN_TRANSACTIONS_MAX && marker_count <= MARKERS_MAX);
+    }
+
     /// Exports the state for a checkpoint or snapshot, unless it is empty.
     pub fn to_proto(&self) -> Option<TransactionsImage> {
         let open = self.by_id.values().filter_map(|known| known.open);

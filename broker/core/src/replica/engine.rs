@@ -195,7 +195,8 @@ impl Engine {
             .map_err(|source| StorageError::Io { operation: "create", path: groups, source })?;
         let file_system = config.disk.file_system_name(&config.dir).unwrap_or("unknown");
         tracing::info!(dir = %config.dir.display(), file_system, workers = config.workers, "opening the logs");
-        let appends = open_append_journal(&config)?;
+        let open = || JournaledDisk::open(Arc::clone(&config.disk), &config.dir);
+        let appends = open_append_journal(&config.reserve, open)?;
         config.disk = Arc::new(appends.clone());
         remove_unfinished(&*config.disk, &config.dir.join("groups"))?;
         let (journal, _) = HardStateJournal::open(Arc::clone(&config.disk), &config.dir)?;
@@ -670,14 +671,16 @@ impl Engine {
     }
 }
 
-/// Wraps the disk in the journal that makes appends to many partitions durable with one fsync.
-fn open_append_journal(config: &EngineConfig) -> Result<JournaledDisk, StorageError> {
-    let open = || JournaledDisk::open(Arc::clone(&config.disk), &config.dir);
+/// Opens the append journal, using the reserve if the disk is full.
+pub(super) fn open_append_journal(
+    reserve: &DiskReserve,
+    open: impl Fn() -> Result<JournaledDisk, StorageError>,
+) -> Result<JournaledDisk, StorageError> {
     open().or_else(|error| {
         if !error.is_disk_full() {
             return Err(error);
         }
-        config.reserve.release();
+        reserve.release();
         open()
     })
 }

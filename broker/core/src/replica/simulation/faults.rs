@@ -165,8 +165,12 @@ impl World {
             return;
         }
         machine.restart_at = restart_at;
-        machine.stop(self.now);
-        let lost = machine.disk.crash();
+        machine.halt(self.now, &mut self.random, &mut self.counters);
+        let mut lost = machine.disk.crash();
+        if self.random.random_ratio(1, 4) {
+            machine.halt_during_replay(&mut self.random, &mut self.counters);
+            lost += machine.disk.crash();
+        }
         if let Some(replica) = machine.replica {
             for group in self.groups.ids() {
                 self.groups[group].oracle.power_lost(replica_in(group, replica));
@@ -192,9 +196,14 @@ impl World {
                         running.observe(group, &mut self.groups[group].oracle);
                     }
                 }
+                machine.stop(self.now);
+            } else {
+                machine.halt(self.now, &mut self.random, &mut self.counters);
+                if self.random.random_ratio(1, 4) {
+                    machine.halt_during_replay(&mut self.random, &mut self.counters);
+                }
             }
             machine.restart_at = restart_at;
-            machine.stop(self.now);
             self.counters.count("processes killed");
         }
     }

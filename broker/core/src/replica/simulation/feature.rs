@@ -154,6 +154,7 @@ impl Cluster<'_> {
 
     /// Injects a bug into that core. The worker's next iteration publishes the change.
     pub fn edit_core(&mut self, node: u64, group: u64, edit: impl FnOnce(&mut Core)) {
+        self.0.checks_invariants = false;
         self.running(node).worker_mut(group).with_core(group, |core, _| edit(core));
     }
 

@@ -3,12 +3,13 @@
 //! This module starts, stops and schedules the process. The world injects the faults.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_storage::{
-    Disk, DiskReserve, HardStateJournal, LogOptions, RecycledFiles, SimDisk, StorageError,
+    Disk, DiskReserve, HardStateJournal, JournaledDisk, LogOptions, RecycledFiles, SimDisk,
+    StorageError,
 };
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -23,7 +24,7 @@ use super::process::{Process, Storage};
 use crate::replica::core::{
     Core, CoreConfig, CoreResponse, NewCore, OpenError, Proposal, journal_key,
 };
-use crate::replica::engine::PartitionSettings;
+use crate::replica::engine::{PartitionSettings, open_append_journal};
 use crate::replica::files::checkpoint::ReplicaFiles;
 use crate::replica::runtime::input::{Input, MaySync};
 use crate::replica::runtime::worker::Worker;
@@ -37,10 +38,14 @@ pub(super) const HEARTBEAT_TICKS: u32 = 2;
 const SLEEP_AFTER_TICKS: u32 = 4;
 /// The size of the disk reserve. It must hold the entire message that hits the full disk.
 const RESERVE_BYTES: u64 = 4 << 20;
+/// Sizes for a half of the append journal, whose header takes 8 KiB. Seconds of appends fill them.
+const JOURNAL_HALF_BYTES: [u64; 3] = [10 << 10, 16 << 10, 32 << 10];
+/// A process that dies in the middle of its disk operations completes fewer than this many.
+const HALT_OPERATIONS_MAX: u32 = 12;
 /// Wall clock when the simulation begins.
 const EPOCH_MS: i64 = 1_700_000_000_000;
 pub(super) const DATA_DIR: &str = "/data";
-const GROUPS_DIR: &str = "/data/groups";
+pub(super) const GROUPS_DIR: &str = "/data/groups";
 
 /// The settings that all machines of a run share.
 #[derive(Clone, Debug)]
@@ -63,6 +68,8 @@ pub(super) struct Machine {
     pub(super) replica: Option<u64>,
     /// The replicas have been in service, so their files must exist.
     pub(super) was_created: bool,
+    /// The index and term of each group's last durable entry when the process stopped.
+    durable_at_stop: BTreeMap<u64, (u64, Option<u64>)>,
     /// The process, or `None` while the machine is down.
     pub(super) running: Option<Process>,
     /// The time slice in which the process restarts.
@@ -107,6 +114,7 @@ impl Machine {
             disk: SimDisk::new(seed),
             replica: None,
             was_created: false,
+            durable_at_stop: BTreeMap::new(),
             running: None,
             restart_at: 0,
             is_dead: false,
@@ -175,9 +183,13 @@ impl Machine {
         for dir in ["/", DATA_DIR] {
             disk.sync_dir(dir.as_ref()).expect("the directory can be synced");
         }
+        let reserve = Arc::new(DiskReserve::open(disk, DATA_DIR.as_ref(), RESERVE_BYTES)?);
+        if run_config.injected_bug == Some(InjectedBug::SkipReplay) {
+            self.remove_append_journal();
+        }
+        let appends = open_append_journal(&reserve, || self.replay(seed))?;
+        let disk: Arc<dyn Disk> = Arc::new(appends.clone());
         let (journal, _) = HardStateJournal::open(Arc::clone(&disk), DATA_DIR.as_ref())?;
-        let reserve = DiskReserve::open(Arc::clone(&disk), DATA_DIR.as_ref(), RESERVE_BYTES)?;
-        let reserve = Arc::new(reserve);
         let subject_of = |group: u64| subject.filter(|_| group == MAIN_GROUP);
         let config = |group: u64| CoreConfig {
             disk: Arc::clone(&disk),
@@ -219,6 +231,10 @@ impl Machine {
                 }
             };
             assert_eq!(core.replica(), replica_in(group, replica), "on node {}", self.node);
+            // An injected bug must be detected by its effect on clients.
+            if run_config.injected_bug.is_none() {
+                self.check_durable_entries(&core);
+            }
             cores.push(core);
         }
         self.was_created = true;
@@ -226,10 +242,62 @@ impl Machine {
         self.inbox.clear();
         // A restart ends any pause.
         self.paused_until = self.paused_until.min(now);
-        let storage = Storage { disk, journal, reserve };
+        let storage = Storage { appends, disk, journal, reserve };
         let time = (now, self.wall_ms(now));
         self.running = Some(Process::new(self.node, storage, cores, run_config, time, seed));
         Ok(())
+    }
+
+    /// Replays and opens the append journal. `seed` selects its size, and whether checkpoints sync
+    /// the file system or each file. The journal's salts are random, but no decision depends on them.
+    fn replay(&self, seed: u64) -> Result<JournaledDisk, StorageError> {
+        let [_, size, syncs_tree, ..] = seed.to_be_bytes();
+        self.disk.set_supports_sync_tree(syncs_tree.is_multiple_of(2));
+        let half_bytes = JOURNAL_HALF_BYTES[usize::from(size) % JOURNAL_HALF_BYTES.len()];
+        JournaledDisk::open_with(Arc::new(self.disk.clone()), DATA_DIR.as_ref(), half_bytes)
+    }
+
+    fn remove_append_journal(&self) {
+        let names = self.disk.list(DATA_DIR.as_ref()).expect("the directory can be listed");
+        for name in names.iter().filter(|name| name.starts_with("appends-")) {
+            self.disk.remove_file(&Path::new(DATA_DIR).join(name)).expect("the file exists");
+        }
+    }
+
+    /// Checks that a reopened replica has the entries that its last process knew to be durable.
+    fn check_durable_entries(&self, core: &Core) {
+        let Some(&(index, term)) = self.durable_at_stop.get(&core.group()) else { return };
+        let reader = core.reader();
+        assert!(
+            index + 1 < reader.first_index() || reader.term(index) == term,
+            "node {} lost durable entry {index} of group {}: its log ends at {}",
+            self.node,
+            core.group(),
+            reader.last_index()
+        );
+    }
+
+    /// Stops the process at a random point of the disk operations that its helper threads have in
+    /// progress.
+    pub(super) fn halt(&mut self, now: u64, random: &mut SmallRng, counters: &mut Counters) {
+        let Some(running) = &mut self.running else { return };
+        let operations = random.random_range(0..HALT_OPERATIONS_MAX);
+        if self.disk.halt_during(operations, || running.finish_disk_tasks_unreported()) {
+            counters.count("processes stopped during a disk operation");
+        }
+        if running.has_journaled_appends() {
+            counters.count("processes stopped with journaled appends");
+        }
+        self.stop(now);
+    }
+
+    /// Starts a process that dies at a random point of the append journal's replay.
+    pub(super) fn halt_during_replay(&self, random: &mut SmallRng, counters: &mut Counters) {
+        let operations = random.random_range(0..2 * HALT_OPERATIONS_MAX);
+        let seed = random.random();
+        if self.disk.halt_during(operations, || drop(self.replay(seed))) {
+            counters.count("processes stopped during a replay");
+        }
     }
 
     fn files(&self, group: u64) -> ReplicaFiles {
@@ -249,6 +317,7 @@ impl Machine {
             journal.remove(self.journal_key(group))?;
         }
         journal.sync_point().sync().expect("the journal syncs");
+        self.durable_at_stop.clear();
         for dir in groups.map(group_dir).filter(|dir| disk.exists(dir)) {
             disk.remove_dir_all(&dir).expect("the directory can be removed");
             disk.sync_dir(GROUPS_DIR.as_ref()).expect("the directory can be synced");
@@ -260,6 +329,7 @@ impl Machine {
     pub(super) fn lose_disk(&mut self, seed: u64, restart_at: u64) {
         self.stop(restart_at);
         self.disk = SimDisk::new(seed);
+        self.durable_at_stop.clear();
         self.replica = None;
         self.was_created = false;
         self.full_until = 0;
@@ -281,7 +351,13 @@ impl Machine {
 
     /// Stops the process and drops its queued inputs.
     pub(super) fn stop(&mut self, now: u64) {
-        self.running = None;
+        if let Some(running) = self.running.take() {
+            for group in running.workers().flat_map(Worker::groups) {
+                let core = running.core(group);
+                let index = core.durable_index();
+                self.durable_at_stop.insert(group, (index, core.reader().term(index)));
+            }
+        }
         self.paused_until = self.paused_until.min(now);
         self.proposals.clear();
         self.read_requests.clear();
@@ -412,6 +488,8 @@ impl Machine {
         for time in 1..=4 {
             running.run_disk_tasks(now + time * 1_000, false, false, random);
         }
+        running.appends.checkpoint_all().expect("the journal can be checkpointed");
+        assert!(!running.has_journaled_appends(), "a clean shutdown leaves nothing to replay");
         let fault = running.fault.lock();
         assert!(fault.is_none(), "clean shutdown failed: {fault:?}");
     }

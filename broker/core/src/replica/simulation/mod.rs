@@ -78,6 +78,8 @@ pub(super) struct World {
     groups: PerGroup<Group>,
     /// The feature under test. It is taken out while it runs.
     feature: Option<Box<dyn Feature>>,
+    /// False once a bug is injected into a core, which is left for the oracles to detect.
+    checks_invariants: bool,
     phase: Phase,
     /// The last slice in which a machine with a replica was unhealthy, or a link was down.
     disturbed_at: u64,
@@ -109,7 +111,9 @@ impl World {
             // Leave room for the faults at step boundaries.
             faults.mean_interval_slices = faults.mean_interval_slices.map(|mean| 2 * mean);
         }
-        let segment_bytes = [4 << 10, 8 << 10, 16 << 10][random.random_range(0..3)];
+        // A core keeps 8 KiB of a segment free. With smaller segments every append therefore starts
+        // a new one, and bypasses the append journal.
+        let segment_bytes = [4 << 10, 12 << 10, 16 << 10][random.random_range(0..3)];
         let partition = PartitionSettings {
             retention_ms: [None, Some(20_000), Some(3_600_000)][random.random_range(0..3)],
             retention_bytes: [None, Some(3 * segment_bytes)][random.random_range(0..2)],
@@ -155,6 +159,7 @@ impl World {
             end_offsets: EndRequests::default(),
             groups: groups.into_iter().collect(),
             feature,
+            checks_invariants: faults.injected_bug.is_none(),
             phase: Phase::Faulty,
             disturbed_at: 0,
             healthy: (0, 0),
@@ -391,6 +396,9 @@ impl World {
         let Some(outcome) = machine.run_iteration(self.now, run_config, random, counters) else {
             return;
         };
+        if let Some(running) = machine.running.as_ref().filter(|_| self.checks_invariants) {
+            running.check_invariants();
+        }
         for group in self.groups.ids() {
             self.observe(node, group, outcome.installed.contains(&group));
         }

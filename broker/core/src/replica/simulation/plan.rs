@@ -20,6 +20,8 @@ pub(super) enum GroupKind {
 pub(super) enum InjectedBug {
     /// A sync is reported as done without being performed.
     SkipSync,
+    /// A process starts without replaying the append journal.
+    SkipReplay,
     /// A `quorum-fsync` batch is acknowledged as soon as the leader has appended it.
     AckAtAppend,
     /// Producer states survive the truncation of their batches, so an offset is assigned twice.
@@ -87,7 +89,7 @@ pub(super) enum FaultEvent {
     Crash,
     /// All machines lose power.
     CrashAll,
-    /// One process is killed. Its writes survive.
+    /// One process is killed. Its writes survive, except for the appends that it still buffers.
     Kill,
     /// The network is partitioned.
     Cut,
@@ -162,6 +164,9 @@ pub(super) const EXPECTED: &[(&str, u64)] = &[
     ("power losses with lost pages", 100),
     ("power losses of all machines", 15),
     ("processes killed", 40),
+    ("processes stopped with journaled appends", 60),
+    ("processes stopped during a disk operation", 10),
+    ("processes stopped during a replay", 20),
     ("network partitions: isolated node", 30),
     ("network partitions: one-way", 30),
     ("network partitions: bridged", 10),

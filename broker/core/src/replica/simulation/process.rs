@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use highwater_proto::internal::PeerBatch;
-use highwater_storage::{Disk, DiskReserve, HardStateJournal, StorageError};
+use highwater_storage::{Disk, DiskReserve, HardStateJournal, JournaledDisk, StorageError};
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::groups::PerGroup;
 use super::machine::{
-    DATA_DIR, ELECTION_TICKS, HEARTBEAT_TICKS, IterationEffects, RunConfig, SLICE_MS,
+    DATA_DIR, ELECTION_TICKS, GROUPS_DIR, HEARTBEAT_TICKS, IterationEffects, RunConfig, SLICE_MS,
     SLICES_PER_TICK,
 };
 use super::network::Packet;
@@ -45,6 +45,9 @@ use crate::time::{ClusterClock, TimeReport};
 const SLICE: Duration = Duration::from_millis(SLICE_MS.unsigned_abs());
 const TICK: Duration = Duration::from_millis(SLICE_MS.unsigned_abs() * SLICES_PER_TICK);
 const TICKS_PER_RETENTION_CHECK: u32 = 40;
+/// Slices between two polls of the append journal's thread. A real one takes at most 20; a late one
+/// leaves more in the buffers, and the checkpoint to the threads that sync.
+const JOURNAL_POLL_SLICES: std::ops::Range<u64> = 1..200;
 const WORKER_COUNTS: [usize; 3] = [1, 2, 8];
 
 /// Shared by all machines, because metrics are unused here and take longer to create than a
@@ -55,6 +58,8 @@ static DECOMPRESSOR: LazyLock<Arc<Decompressor>> =
 
 /// The parts of a data directory that all replicas share.
 pub(super) struct Storage {
+    pub(super) appends: JournaledDisk,
+    /// `appends`, as the one handle that all logs must share to be synced together.
     pub(super) disk: Arc<dyn Disk>,
     pub(super) journal: HardStateJournal,
     pub(super) reserve: Arc<DiskReserve>,
@@ -70,6 +75,9 @@ pub(super) struct Process {
     sent: Arc<RecordingSender>,
     /// The reason for a fatal error, if any.
     pub(super) fault: Arc<Mutex<Option<String>>>,
+    pub(super) appends: JournaledDisk,
+    /// The slice in which the append journal's thread runs next.
+    journal_poll_at: u64,
     /// The simulated file threads.
     files: Vec<FileThread>,
     /// Response channels, by token.
@@ -150,7 +158,7 @@ impl Process {
     /// slice and the wall clock.
     pub(super) fn new(
         node: u64,
-        Storage { disk, journal, reserve }: Storage,
+        Storage { appends, disk, journal, reserve }: Storage,
         cores: Vec<Core>,
         run_config: &RunConfig,
         time: (u64, i64),
@@ -227,6 +235,8 @@ impl Process {
             clock,
             sent,
             fault,
+            appends,
+            journal_poll_at: time.0,
             files: receivers.into_iter().map(thread).collect(),
             waiting: Vec::new(),
             _pulls,
@@ -342,6 +352,11 @@ impl Process {
         skips_sync: bool,
         random: &mut SmallRng,
     ) {
+        if self.journal_poll_at <= now {
+            self.journal_poll_at = now + random.random_range(JOURNAL_POLL_SLICES);
+            self.appends.checkpoint_full_half(Duration::ZERO).expect("no sync has failed");
+            self.first_worker().journal.lock().check_invariants();
+        }
         let mut completion_time = || match is_slow {
             true => now + random.random_range(20..150),
             false => now + random.random_range(1..4),
@@ -377,6 +392,34 @@ impl Process {
                 let tasks: Vec<FileTask> = thread.receiver.try_iter().collect();
                 thread.in_progress = (!tasks.is_empty()).then(|| (completion_time(), tasks));
             }
+        }
+    }
+
+    /// Continues the disk operations in progress for a process that dies before it learns their
+    /// outcome.
+    pub(super) fn finish_disk_tasks_unreported(&mut self) {
+        for SimulatedWorker { worker, syncing, .. } in self.workers.values_mut() {
+            if let Some((_, pending)) = syncing {
+                worker.syncer.try_sync(pending);
+            }
+        }
+        let _ = self.appends.checkpoint_full_half(Duration::ZERO);
+        let worker = &self.workers[&0].worker;
+        for (_, tasks) in self.files.iter_mut().filter_map(|thread| thread.in_progress.take()) {
+            file_tasks::run_batch(tasks.into_iter(), &worker.journal, &*worker.fatal);
+        }
+    }
+
+    /// Whether the next start has appends to replay.
+    pub(super) fn has_journaled_appends(&self) -> bool {
+        self.appends.is_path_journaled(GROUPS_DIR.as_ref())
+    }
+
+    /// Checks the whole state of the append journal and of every replica.
+    pub(super) fn check_invariants(&self) {
+        self.appends.check_invariants();
+        for replica in self.workers().flat_map(|worker| worker.replicas.values()) {
+            replica.core.check_invariants();
         }
     }
 

@@ -7,6 +7,7 @@ use rand::Rng;
 use super::World;
 use super::groups::{MAIN_GROUP, replica_in};
 use super::plan::{FaultEvent, GroupKind};
+use super::process::Process;
 use crate::replica::core::{Proposal, ProposalBody};
 
 /// The time between two faults at step boundaries, in slices.
@@ -20,6 +21,15 @@ pub(super) struct Boundaries {
     /// The number of faults at each boundary that has been reached.
     faults: BTreeMap<&'static str, u64>,
     next_at: u64,
+}
+
+/// A crash or kill that waits for a sync on its node, which a random time would rarely hit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DelayedStop {
+    fault: FaultEvent,
+    node: u64,
+    /// The slice in which it happens without a sync.
+    deadline: u64,
 }
 
 impl World {
@@ -41,6 +51,7 @@ impl World {
 
     pub(super) fn inject_faults(&mut self) {
         let Some(mean) = self.faults.mean_interval_slices else { return };
+        self.inject_delayed_stop();
         if self.next_fault_at > self.now {
             return;
         }
@@ -49,7 +60,21 @@ impl World {
         let fault = self.faults.only.unwrap_or(drawn);
         let node = self.pick_fault_node();
         let until = self.now + self.random.random_range(50..1_500);
-        self.inject(fault, node, until);
+        let stops_process = matches!(fault, FaultEvent::Crash | FaultEvent::Kill);
+        if stops_process && self.delayed_stop.is_none() && self.random.random_ratio(1, 2) {
+            self.delayed_stop = Some(DelayedStop { fault, node, deadline: until });
+        } else {
+            self.inject(fault, node, until);
+        }
+    }
+
+    fn inject_delayed_stop(&mut self) {
+        let Some(DelayedStop { fault, node, deadline }) = self.delayed_stop else { return };
+        let process = self.machines[&node].running.as_ref();
+        if deadline <= self.now || process.is_none_or(Process::is_syncing) {
+            self.delayed_stop = None;
+            self.inject(fault, node, self.now);
+        }
     }
 
     /// Returns whether the boundary `label`, which has just been reached, gets the next fault.

@@ -281,7 +281,9 @@ impl Machine {
     /// progress.
     pub(super) fn halt(&mut self, now: u64, random: &mut SmallRng, counters: &mut Counters) {
         let Some(running) = &mut self.running else { return };
-        let operations = random.random_range(0..HALT_OPERATIONS_MAX);
+        // Mostly few: a sync through the journal takes two operations.
+        let bound = random.random_range(1..=HALT_OPERATIONS_MAX);
+        let operations = random.random_range(0..bound);
         if self.disk.halt_during(operations, || running.finish_disk_tasks_unreported()) {
             counters.count("processes stopped during a disk operation");
         }

@@ -38,7 +38,7 @@ use rand::{Rng, SeedableRng};
 
 use self::clients::Clients;
 use self::end_offsets::EndRequests;
-use self::faults::Boundaries;
+use self::faults::{Boundaries, DelayedStop};
 use self::groups::{Group, MAIN_GROUP, PerGroup};
 use self::machine::{IterationEffects, Machine, RunConfig, SLICES_PER_TICK};
 use self::members::Placement;
@@ -69,6 +69,7 @@ pub(super) struct World {
     /// The current time, in slices.
     now: u64,
     next_fault_at: u64,
+    delayed_stop: Option<DelayedStop>,
     boundaries: Boundaries,
     machines: BTreeMap<u64, Machine>,
     placement: Placement,
@@ -151,6 +152,7 @@ impl World {
             faults,
             now: 0,
             next_fault_at: 500,
+            delayed_stop: None,
             boundaries: Boundaries::default(),
             machines,
             placement,

@@ -45,9 +45,9 @@ use crate::time::{ClusterClock, TimeReport};
 const SLICE: Duration = Duration::from_millis(SLICE_MS.unsigned_abs());
 const TICK: Duration = Duration::from_millis(SLICE_MS.unsigned_abs() * SLICES_PER_TICK);
 const TICKS_PER_RETENTION_CHECK: u32 = 40;
-/// Slices between two polls of the append journal's thread. A real one takes at most 20; a late one
-/// leaves more in the buffers, and the checkpoint to the threads that sync.
-const JOURNAL_POLL_SLICES: std::ops::Range<u64> = 1..200;
+/// Bounds on the slices between two polls of the append journal's thread. A real one takes 20. A late
+/// one leaves more in the buffers, both halves in use, and checkpoints to the threads that sync.
+const JOURNAL_POLL_SLICES_MAX: [u64; 3] = [20, 100, 1_500];
 const WORKER_COUNTS: [usize; 3] = [1, 2, 8];
 
 /// Shared by all machines, because metrics are unused here and take longer to create than a
@@ -275,6 +275,10 @@ impl Process {
         self.workers.values().any(SimulatedWorker::has_work)
     }
 
+    pub(super) fn is_syncing(&self) -> bool {
+        self.workers.values().any(|worker| worker.syncing.is_some())
+    }
+
     pub(super) fn core(&self, group: u64) -> &Core {
         &self.worker(group).replicas[&group].core
     }
@@ -353,7 +357,8 @@ impl Process {
         random: &mut SmallRng,
     ) {
         if self.journal_poll_at <= now {
-            self.journal_poll_at = now + random.random_range(JOURNAL_POLL_SLICES);
+            let choice = random.random_range(0..JOURNAL_POLL_SLICES_MAX.len());
+            self.journal_poll_at = now + random.random_range(1..=JOURNAL_POLL_SLICES_MAX[choice]);
             self.appends.checkpoint_full_half(Duration::ZERO).expect("no sync has failed");
             self.first_worker().journal.lock().check_invariants();
         }

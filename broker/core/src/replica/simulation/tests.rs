@@ -37,8 +37,7 @@ fn skipped_sync_is_detected() {
 
 #[test]
 fn skipped_journal_replay_is_detected() {
-    // Without a power loss, only buffered appends can be missing from their segments.
-    PARTITION.assert_detects_replication_bug(InjectedBug::SkipReplay, Some(FaultEvent::Kill), 20);
+    PARTITION.assert_detects_replication_bug(InjectedBug::SkipReplay, Some(FaultEvent::Crash), 20);
 }
 
 #[test]

@@ -14,6 +14,8 @@ mod deliver;
 mod describe;
 mod exclude;
 mod hand_off;
+#[cfg(test)]
+mod invariants;
 mod isolate;
 mod keys;
 mod letter_index;
@@ -240,6 +242,8 @@ impl Machine {
     /// Sets the time and the log's bounds for the calls that follow.
     pub(super) fn observe(&mut self, now: Now, log: LogBounds) {
         let context = &mut self.context;
+        debug_assert!(now.monotonic >= context.now.monotonic, "the time goes backwards");
+        debug_assert!(log.high_watermark >= context.log.high_watermark, "the log shrinks");
         context.running += now.monotonic.saturating_sub(context.now.monotonic).min(STALL);
         (context.now, context.log) = (now, log);
     }
@@ -343,6 +347,8 @@ impl Machine {
 
     /// Applies the entry that was taken last, now that it is committed.
     pub(super) fn committed(&mut self, entry: &QueuesEntry, append_time_ms: i64) {
+        // A wrong count would confirm changes that are not durable.
+        assert_eq!(self.entries_taken, self.entries_committed + 1, "no entry is being written");
         self.entries_committed += 1;
         self.hand_off.committed(self.context.now.monotonic);
         for (id, change) in &entry.changes {

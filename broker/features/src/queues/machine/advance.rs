@@ -9,7 +9,7 @@ use super::queue::{Grace, Queue};
 use crate::cluster::QueueOrder;
 
 /// The shortest interval between two passes over the locks and backoffs.
-const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
+pub(super) const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
 
 impl Queue {
     /// Forgets everything about single messages.
@@ -56,6 +56,7 @@ impl Queue {
     }
 
     pub(super) fn take_change(&mut self) -> QueueChange {
+        debug_assert!(self.writing.is_empty(), "one entry is written at a time");
         let reserved = self.renew_reservation();
         self.writing = std::mem::take(&mut self.pending);
         let mut change = self.writing.to_proto();
@@ -68,13 +69,19 @@ impl Queue {
         let changes = std::mem::take(&mut self.writing);
         let failed = changes.failed.keys().copied();
         let reopened: Vec<u64> = failed.clone().filter(|it| self.state.is_finished(*it)).collect();
+        let floor = self.state.ack_floor();
         self.state.apply(change, append_time_ms);
+        debug_assert!(
+            self.state.ack_floor() >= floor || changes.moves_queue(),
+            "only a seek moves the floor backward (Q7)"
+        );
         if self.is_moving() {
             return;
         }
         if changes.moves_queue() {
             return self.rebuild();
         }
+        debug_assert!(self.state.end_offset() <= self.frontier, "the state passes the frontier");
         self.reservation.committed();
         self.start_locks(&changes.promised);
         for offset in reopened {

@@ -128,6 +128,7 @@ impl Queue {
         if self.letter_group() == Some(group) {
             return;
         }
+        debug_assert!(self.letters_in_flight().is_empty(), "the target changes during an intent");
         self.dead_letters.relay = Relay::default();
         self.store_route();
         let offsets = OffsetSet::from(0..start.unwrap_or(0)).encode();
@@ -193,6 +194,10 @@ impl Queue {
             let waiting = self.dead_letters.waiting.iter().copied();
             return Some(RelayStep::Prepare(waiting.take(LETTERS_PER_INTENT_MAX).collect()));
         };
+        debug_assert!(
+            self.state.route.as_ref().is_some_and(|stored| stored.intent == route.intent),
+            "an intent is sent before it is committed"
+        );
         self.dead_letters.relay.start_attempt(target);
         let letter = |&offset| Letter {
             offset,
@@ -205,6 +210,7 @@ impl Queue {
     }
 
     pub(in crate::queues) fn finish_relay_step(&mut self, result: RelayResult) {
+        debug_assert!(self.dead_letters.is_step_running, "a result without a step");
         self.dead_letters.is_step_running = false;
         match result {
             RelayResult::Prepared { intent, rejected } => {
@@ -233,6 +239,8 @@ impl Queue {
 
     fn begin_intent(&mut self, intent: Intent) {
         let Intent { target, metadata_index, producer_id, mut offsets } = intent;
+        debug_assert!(self.letters_in_flight().is_empty(), "an intent replaces another");
+        debug_assert!(offsets.len() <= LETTERS_PER_INTENT_MAX);
         let letters = &mut self.dead_letters;
         offsets.retain(|offset| letters.waiting.contains(offset));
         if offsets.is_empty() {

@@ -223,6 +223,7 @@ impl Queue {
 
     /// Locks those of `offsets` that are still ready, or none if the leader's lease has lapsed.
     pub(in crate::queues) fn deliver(&mut self, worker: &Worker, offsets: &[u64]) -> Vec<Delivery> {
+        debug_assert!(offsets.is_sorted_by(|a, b| a < b), "the offsets must ascend");
         // A message that is not scanned yet may precede any of these with the same key.
         if !self.is_delivering() || !self.context.has_lease() || self.next_unscanned().is_some() {
             return Vec::new();
@@ -248,6 +249,7 @@ impl Queue {
             } else if !self.ready.contains(offset) || !self.is_cleared(offset) {
                 continue;
             }
+            debug_assert!(!self.is_held_back(offset), "{offset} is ready, but held back");
             let must_store = is_stored && !self.reservation.deliver(offset, self.now(), duration);
             let (epoch, failures) = (self.context.takeover.leader_epoch, self.failures(offset));
             let stamp = Stamp::new(epoch, self.state.resets, failures, self.deliveries);

@@ -218,6 +218,7 @@ impl Queue {
 
     /// Finishes unclaimed offsets, and counts those that are excluded.
     pub(super) fn finish_unread(&mut self, offsets: &OffsetSet) {
+        debug_assert!(!self.has_lock_on(offsets), "a locked message is finished unread");
         self.count_excluded(self.survey.tally(offsets));
         for range in offsets.ranges() {
             self.survey.forget(range.clone());
@@ -230,12 +231,18 @@ impl Queue {
 
     /// Expires unclaimed offsets. The excluded ones are no loss, and keep their own counts.
     pub(super) fn expire(&mut self, offsets: &OffsetSet) {
+        debug_assert!(!self.has_lock_on(offsets), "a locked message expires");
+        debug_assert!(offsets.end() <= self.log_start(), "a retained message expires");
         let tally = Tally { compacted: 0, ..self.survey.tally(offsets) };
         self.pending.expired_excluded += self.count_excluded(tally);
         for range in offsets.ranges() {
             self.survey.forget(range.clone());
             self.pending.expired.insert(range);
         }
+    }
+
+    fn has_lock_on(&self, offsets: &OffsetSet) -> bool {
+        offsets.ranges().any(|range| self.locks.range(range).next().is_some())
     }
 
     /// Adds to the next entry's counts if the feature level allows that, and returns by how much.

@@ -72,6 +72,10 @@ impl HandOff {
         queues: &BTreeMap<QueueId, Queue>,
         now: Duration,
     ) -> Option<QueueHandOff> {
+        debug_assert!(
+            matches!(self, Self::None | Self::Requested | Self::Obsolete),
+            "an entry is taken in stage {self:?}"
+        );
         if *self == Self::Obsolete {
             *self = Self::Revoking;
         }
@@ -87,6 +91,7 @@ impl HandOff {
     }
 
     pub(super) fn committed(&mut self, now: Duration) {
+        debug_assert!(self.allows_entries(), "an entry has revoked the stored hand-off");
         match self {
             Self::Storing => *self = Self::Stored { until: now + TRANSFER_TIMEOUT },
             Self::Revoking => *self = Self::None,

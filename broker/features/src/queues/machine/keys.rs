@@ -22,6 +22,7 @@ pub(super) struct Keys {
 impl Keys {
     /// Adds a message. Returns the key's former oldest message, if the new one precedes it.
     pub(super) fn insert(&mut self, offset: u64, key: &[u8]) -> Option<u64> {
+        debug_assert!(!self.by_offset.contains_key(&offset), "{offset} is scanned twice");
         let key = hash(key);
         let oldest = self.oldest(key);
         self.key_count += usize::from(oldest.is_none());
@@ -34,6 +35,7 @@ impl Keys {
     pub(super) fn remove(&mut self, offsets: Range<u64>) -> Vec<u64> {
         let removed: Vec<_> = self.by_offset.extract_if(offsets, |_, _| true).collect();
         for (offset, key) in &removed {
+            debug_assert!(!self.in_flight.contains(&(*key, *offset)), "{offset} is still locked");
             self.by_key.remove(&(*key, *offset));
             self.key_count -= usize::from(self.oldest(*key).is_none());
         }
@@ -82,6 +84,27 @@ impl Keys {
 
     fn oldest(&self, key: KeyHash) -> Option<u64> {
         first_from(&self.by_key, key, 0)
+    }
+
+    #[cfg(test)]
+    pub(super) fn offsets(&self) -> impl Iterator<Item = u64> {
+        self.by_offset.keys().copied()
+    }
+
+    /// Panics unless the indexes agree with each other, and with the queue's locks.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self, is_locked: impl Fn(u64) -> bool) {
+        assert_eq!(self.by_key.len(), self.by_offset.len());
+        let mut key_count = 0;
+        let mut previous_key = None;
+        for (key, offset) in &self.by_key {
+            assert_eq!(self.by_offset.get(offset), Some(key));
+            key_count += usize::from(previous_key != Some(key));
+            previous_key = Some(key);
+        }
+        assert_eq!(self.key_count, key_count);
+        let locked = self.by_key.iter().filter(|(_, offset)| is_locked(*offset));
+        assert!(locked.eq(&self.in_flight), "the keys in flight differ from the locks");
     }
 }
 

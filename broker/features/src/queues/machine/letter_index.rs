@@ -57,6 +57,7 @@ impl LetterIndex {
         letters: impl IntoIterator<Item = (u64, u64)>,
         end: u64,
     ) {
+        debug_assert!(end >= self.read_to, "the letters from {end} on would be read twice");
         for (letter, job) in letters {
             if self.closed.contains(letter) {
                 continue;
@@ -183,6 +184,17 @@ impl LetterIndex {
         }
         (before - self.waiting.len()) as u64
     }
+
+    /// Panics unless exactly the latest letter of each job is waiting, and none of those is closed.
+    #[cfg(test)]
+    pub(in crate::queues) fn check_invariants(&self) {
+        for (&letter, &job) in &self.waiting {
+            assert_eq!(self.letters_of(job).next_back(), Some(letter));
+            assert!(letter < self.read_to && !self.closed.contains(letter));
+        }
+        let jobs: BTreeSet<u64> = self.by_job.iter().map(|(job, _)| *job).collect();
+        assert_eq!(jobs.len(), self.waiting.len());
+    }
 }
 
 #[cfg(test)]
@@ -218,6 +230,7 @@ mod tests {
             for jobs in steps {
                 let mut before = index(&mut partition, &log, 0);
                 before.close(partition.queue(), &jobs, |_| Ok(())).unwrap();
+                before.check_invariants();
                 model.retain(|job| !jobs.contains(job));
                 let after = index(&mut partition, &log, 0);
                 prop_assert_eq!(&before.waiting, &after.waiting);

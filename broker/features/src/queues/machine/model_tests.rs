@@ -420,6 +420,7 @@ impl Model {
             _ => self.check_at_rest(),
         }
         self.expire();
+        self.partition.machine.check_invariants();
     }
 }
 

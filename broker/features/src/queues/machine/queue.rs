@@ -65,10 +65,10 @@ pub(super) struct Grace {
 
 /// A queue's state on the leader of one partition.
 ///
-/// Invariant: everything below but `state` and `survey` concerns only unfinished messages below
-/// `frontier`. Such a message is in at most one of `ready`, `suspects`, `locks`, `backoffs` and the
-/// uncommitted changes. If it is in none, it waits for its order, the grace period, the relay or an
-/// operator.
+/// Invariant: an unfinished message below `frontier` is in at most one of `ready`, `suspects`,
+/// `locks`, `backoffs` and the uncommitted changes. If it is in none, it waits for its order, the
+/// grace period, the relay or an operator. Only `survey`, `reservation` and `grace` may reach beyond
+/// `frontier`. `invariants.rs` has the details.
 #[derive(Debug)]
 pub(in crate::queues) struct Queue {
     pub(super) id: QueueId,
@@ -339,10 +339,9 @@ impl Queue {
         }
     }
 
-    /// Makes a message ready, unless anything holds it back. Each event that removes an obstacle
-    /// calls this.
-    pub(super) fn offer(&mut self, offset: u64) {
-        let is_held_back = offset >= self.frontier
+    /// Returns whether anything keeps the message from being ready.
+    pub(super) fn is_held_back(&self, offset: u64) -> bool {
+        offset >= self.frontier
             || self.locks.contains_key(&offset)
             || self.backoffs.contains_key(&offset)
             || self.grace.offsets.contains(offset)
@@ -350,8 +349,13 @@ impl Queue {
             || self.state.is_finished(offset)
             || self.is_changing(offset)
             || self.is_exhausted(offset)
-            || !self.is_in_order(offset);
-        match (is_held_back, self.is_suspect(offset)) {
+            || !self.is_in_order(offset)
+    }
+
+    /// Makes a message ready, unless anything holds it back. Each event that removes an obstacle
+    /// calls this.
+    pub(super) fn offer(&mut self, offset: u64) {
+        match (self.is_held_back(offset), self.is_suspect(offset)) {
             (true, _) => {}
             (false, true) => _ = self.suspects.ready.insert(offset),
             (false, false) => self.ready.insert(offset..offset + 1),
@@ -399,6 +403,7 @@ impl Queue {
     /// Stops delivering offsets that have no message, and returns those that must be finished. They
     /// must not start above the frontier.
     pub(super) fn abandon(&mut self, offsets: Range<u64>) -> OffsetSet {
+        debug_assert!(offsets.start <= self.frontier, "{offsets:?} start above the frontier");
         self.frontier = self.frontier.max(offsets.end);
         // A lock from an earlier leader cannot hold back a key that nobody will learn.
         let locked = self.locks.range(offsets.clone()).map(|(offset, _)| *offset);
@@ -412,6 +417,9 @@ impl Queue {
     }
 
     pub(super) fn lock(&mut self, offset: u64, lock: Lock) {
+        debug_assert!(offset < self.frontier, "{offset} is locked before it is admitted");
+        debug_assert!(!self.is_changing(offset), "{offset} is locked while it changes");
+        debug_assert!(!self.context.is_handed_off, "{offset} is locked during a hand-off");
         self.withdraw(offset..offset + 1);
         self.occupy_order(offset);
         self.reservation.locked(offset);

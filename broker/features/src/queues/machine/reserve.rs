@@ -40,6 +40,7 @@ impl Queue {
             && !self.context.is_stopping
             && self.grace.offsets.is_empty();
         let offsets = if is_wanted { self.next_deliveries() } else { OffsetSet::default() };
+        debug_assert!(offsets.len() <= RESERVED_MAX as u64, "too many messages are reserved");
         let reserved = (!offsets.is_empty()).then(|| {
             let epoch = self.context.takeover.leader_epoch;
             let lock = Lock {

@@ -153,6 +153,8 @@ impl Queue {
     }
 
     pub(super) fn acknowledge(&mut self, offset: u64) {
+        debug_assert!(offset < self.frontier, "{offset} is finished before it is admitted");
+        debug_assert!(!self.is_finishing(offset), "{offset} is finished twice");
         self.detach(offset);
         self.pending.acknowledged.insert(offset..offset + 1);
     }
@@ -168,6 +170,7 @@ impl Queue {
     }
 
     fn extend(&mut self, worker: &Worker, offset: u64) -> Outcome {
+        debug_assert!(!self.context.is_handed_off, "{offset} is extended during a hand-off");
         let (now, duration) = (self.now(), self.definition.settings.lock);
         let Some(lock) = self.locks.get_mut(&offset) else { return Outcome::Stale };
         let duration = duration.max(lock.reliance);
@@ -193,6 +196,7 @@ impl Queue {
     }
 
     pub(super) fn release(&mut self, offset: u64, delay: Duration) {
+        debug_assert!(self.locks.contains_key(&offset), "{offset} is released without a lock");
         if delay.is_zero() {
             if self.may_have_stored_lock(offset) {
                 // Until this commits, a new leader would prefer that lock to the next worker's.
@@ -208,6 +212,7 @@ impl Queue {
     }
 
     fn fail(&mut self, offset: u64, failure: Failure<'_>) {
+        debug_assert!(self.locks.contains_key(&offset), "{offset} fails without a lock");
         if self.is_suspect(offset) {
             self.suspects.successes = 0;
         }
@@ -257,6 +262,8 @@ impl Queue {
     /// Stores a message's new state, with as much of `reason` as the log state has room for.
     pub(super) fn store_failure(&mut self, failed: FailedMessage, reason: &str) {
         let offset = failed.offset;
+        debug_assert!(offset < self.frontier, "{offset} fails before it is admitted");
+        debug_assert!(!self.is_changing(offset), "{offset} has an uncommitted change");
         self.detach(offset);
         let reason = shortened(reason, REASON_BYTES_MAX);
         let stored = shortened(reason, self.context.reason_room / REASON_ROOM_DIVISOR);

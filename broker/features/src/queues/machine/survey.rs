@@ -85,6 +85,7 @@ pub(in crate::queues) struct Exclusions {
 impl Exclusions {
     /// Adds offsets that are not in the set.
     pub(in crate::queues) fn insert(&mut self, offsets: Range<u64>, why: Exclusion) {
+        debug_assert!(self.all.within(offsets.clone()).next().is_none(), "{offsets:?} overlap");
         self.all.insert(offsets.clone());
         match why {
             Exclusion::Filtered => {}
@@ -158,6 +159,7 @@ impl Survey {
 
     /// Extends the list to `end`, with those of `found` that are in `wanted`.
     pub(super) fn list(&mut self, end: u64, mut found: Exclusions, wanted: &OffsetSet) {
+        debug_assert!(self.listed_end < end && wanted.end() <= end, "the list must grow to {end}");
         self.advance(end, |block| found.tally(block.offsets.clone()));
         for (listed, found) in self.listed.sets().into_iter().zip(found.sets()) {
             for range in wanted.ranges() {
@@ -186,6 +188,7 @@ impl Survey {
     /// Extends the blocks to `end`.
     pub(super) fn count(&mut self, end: u64, found: &Exclusions) {
         let offsets = self.counted_end()..end;
+        debug_assert!(!offsets.is_empty(), "the blocks must grow to {end}");
         self.blocks.push_back(Block { tally: found.tally(offsets.clone()), offsets });
         // Merging the smallest pair keeps the blocks about equal, and so limits an estimate's error.
         let blocks = &mut self.blocks;
@@ -210,5 +213,22 @@ impl Survey {
             let blocks = self.blocks.iter().take_while(|block| block.offsets.start < range.end);
             blocks.fold(sum + self.listed.tally(range.clone()), |sum, it| sum + it.share(&range))
         })
+    }
+
+    /// Panics if the survey violates an invariant.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        use super::invariants::is_subset;
+
+        let Exclusions { all, gaps, compacted } = &self.listed;
+        assert!(is_subset(gaps, all) && is_subset(compacted, all));
+        assert!(gaps.ranges().all(|range| compacted.within(range).next().is_none()));
+        assert!(all.end() <= self.listed_end);
+        assert!(self.blocks.len() <= BLOCKS_MAX);
+        let mut end = self.listed_end;
+        for Block { offsets, .. } in &self.blocks {
+            assert!(offsets.start == end && !offsets.is_empty(), "{offsets:?} follow {end}");
+            end = offsets.end;
+        }
     }
 }

@@ -224,6 +224,7 @@ impl TestPartition {
                 let queue = self.machine.queue(*id);
                 assert!(queue.is_none_or(|it| it.state == *stored), "the leader's state diverged");
             }
+            self.machine.check_invariants();
         }
     }
 

@@ -91,7 +91,12 @@ impl Leader {
     /// Runs one iteration. Returns false if the leader has stopped.
     pub(super) fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) -> bool {
         if let Some(running) = &mut self.running {
-            return running.step(cluster, context, &mut self.inbox);
+            let is_running = running.step(cluster, context, &mut self.inbox);
+            // An injected bug is for the oracle to find.
+            if context.bug.is_none() {
+                running.machine.check_invariants();
+            }
+            return is_running;
         }
         match poll_now(&mut self.loading) {
             Some(Ok(stored)) => self.running = Some(self.load(cluster, context, stored)),

@@ -104,6 +104,7 @@ impl Operator {
         let own =
             (0..).zip(&context.dead_letters).filter(|(at, it)| *at >= from && it.0 == queue.id());
         index.read(own.map(|(at, (_, job))| (at, *job)), end);
+        index.check_invariants();
         index
     }
 }

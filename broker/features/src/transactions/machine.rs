@@ -11,6 +11,8 @@
 //!    coordinator could decide differently, and no client sees a state that never existed.
 
 mod identity;
+#[cfg(test)]
+mod invariants;
 mod messages;
 mod pauses;
 mod queries;
@@ -88,7 +90,8 @@ struct Waiting<T> {
 
 /// The coordinator. `T` identifies a request, and is returned with its response.
 ///
-/// Invariant: every name in `unfinished` is in `identities`.
+/// Invariant: every name in `unfinished` is in `identities`, exactly the ongoing transactions are in
+/// `timeouts`, and every waiting request is in `wait_deadlines`.
 #[derive(Debug)]
 pub(crate) struct Machine<T> {
     limits: Limits,
@@ -131,6 +134,7 @@ impl<T> Machine<T> {
     /// Resumes the restored transactions: ongoing ones keep their remaining timeout, and decided
     /// ones get all their markers again.
     pub(crate) fn start(&mut self) {
+        debug_assert!(self.timeouts.is_empty() && self.output.markers.is_empty(), "started twice");
         let names: Vec<Box<str>> = self.unfinished.keys().cloned().collect();
         for name in names {
             let transaction = &self.unfinished[&name];

@@ -49,6 +49,14 @@ impl Identity {
         self.previous.filter(|(previous, _)| *previous == producer).map(|(_, change)| change)
     }
 
+    /// Whether this may replace `before`: neither the transaction number nor a producer ID's epoch
+    /// ever decreases.
+    pub(super) fn may_follow(&self, before: &Self) -> bool {
+        let is_new_id = self.producer.id != before.producer.id;
+        self.transaction_number >= before.transaction_number
+            && (is_new_id || self.producer.epoch >= before.producer.epoch)
+    }
+
     /// Returns the time at which a transaction times out.
     pub(super) fn deadline(&self, started: Millis) -> Millis {
         started + Millis::from(self.timeout_ms)

@@ -11,7 +11,7 @@ use crate::replica::Outcome;
 /// The longest pause, in case the backup dies.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The most concurrent pauses.
-const PAUSES_MAX: usize = 64;
+pub(super) const PAUSES_MAX: usize = 64;
 
 impl<T> Machine<T> {
     /// Makes requests to commit wait. Repeating the call does not extend the pause.

@@ -15,6 +15,16 @@ const NAME_KEY: u8 = 1;
 impl<T> Machine<T> {
     /// Returns an ID's record, which is a tombstone if the ID has expired.
     pub(super) fn encode(&self, now: Now, name: &str) -> (Bytes, Option<Bytes>) {
+        if let Some(transaction) = self.unfinished.get(name) {
+            // A tombstone would lose the transaction, and only `last_outcome` stores its decision.
+            let identity = self.identities.get(name).expect("a transaction has an identity");
+            assert!(
+                transaction
+                    .decision
+                    .is_none_or(|(_, outcome)| identity.last_outcome == Some(outcome)),
+                "the stored outcome of '{name}' would differ from its markers (T3)"
+            );
+        }
         let record = self.identities.get(name).map(|identity| TransactionRecord {
             producer: Some(identity.producer.into()),
             previous: identity.previous.map(|(producer, _)| producer.into()),

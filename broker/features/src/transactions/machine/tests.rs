@@ -39,6 +39,7 @@ impl Harness {
     }
 
     fn flush(&mut self) -> Option<Reply> {
+        self.machine.check_invariants();
         let Output { records, mut responses, markers, .. } = self.machine.take_output(self.now);
         self.log.extend(records);
         self.markers.extend(markers);

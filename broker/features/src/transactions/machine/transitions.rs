@@ -157,7 +157,8 @@ impl<T> Machine<T> {
             waiting: Vec::new(),
         };
         self.timeouts.insert((identity.deadline(transaction.started), name.into()));
-        self.unfinished.insert(name.into(), transaction);
+        let replaced = self.unfinished.insert(name.into(), transaction);
+        assert!(replaced.is_none(), "'{name}' begins before its last transaction is complete");
         let transaction_number = identity.transaction_number + 1;
         self.save(now, name, Identity { previous: None, transaction_number, ..identity });
     }
@@ -296,6 +297,11 @@ impl<T> Machine<T> {
     fn decide(&mut self, name: &str, producer: ProducerEpoch, outcome: Outcome, ending: Ending) {
         let transaction = self.unfinished.get_mut(name).expect("the transaction is ongoing");
         assert!(transaction.decision.is_none(), "the outcome of '{name}' is decided twice");
+        if outcome == Outcome::Commit {
+            assert!(!transaction.is_abort_only, "'{name}' commits without all of its partitions");
+            debug_assert!(self.pauses.is_empty(), "'{name}' commits during a pause");
+        }
+        debug_assert_eq!(ending == Ending::Committed, outcome == Outcome::Commit);
         transaction.decision = Some((producer, outcome));
         self.timeouts.remove(&(self.identities[name].deadline(transaction.started), name.into()));
         self.commits += u64::from(outcome == Outcome::Commit);
@@ -315,7 +321,11 @@ impl<T> Machine<T> {
     }
 
     fn save(&mut self, now: Now, name: &str, identity: Identity) {
-        self.identities.insert(name.into(), identity);
+        let before = self.identities.insert(name.into(), identity);
+        debug_assert!(
+            before.is_none_or(|before| identity.may_follow(&before)),
+            "'{name}' goes back from {before:?} to {identity:?}"
+        );
         self.mark_changed(now, name);
     }
 

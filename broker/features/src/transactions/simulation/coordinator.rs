@@ -174,6 +174,10 @@ impl Coordinator {
             machine.handle(now, (reply_to, call.clone()), call);
         }
         machine.tick(now);
+        // An injected bug is for the oracle to find.
+        if context.bug.is_none() {
+            machine.check_invariants();
+        }
         for snapshot in machine.describe_unfinished(now) {
             context.oracle.check_deadline(cluster, &snapshot.description);
         }

@@ -65,6 +65,15 @@ mod tests {
     }
 
     #[test]
+    fn generation_holds_its_leader_epoch_and_counts_attempts() {
+        let first = next(0, 7);
+        assert_eq!(first, 0x7_0000_0001);
+        assert_eq!(next(first, 7), 0x7_0000_0002);
+        assert_eq!(next(first, 6), 0x7_0000_0002, "a deposed leader never repeats a generation");
+        assert_eq!(leader_epoch(Name { generation: first, random: u64::MAX }), 7);
+    }
+
+    #[test]
     fn new_leader_passes_generations_that_it_has_not_seen() {
         let seen = next(0, 7);
         let unseen = (0..5_000).fold(seen, |previous, _| next(previous, 7));

@@ -83,6 +83,7 @@ mod tests {
     use highwater_proto::batch::{BatchBuilder, Compression};
 
     use super::*;
+    use crate::tiering::generations;
 
     /// Adopts a manifest of one-offset objects, for a pointer that ends at 6 with local records
     /// from 4. Returns the log start offset and the objects' offsets.
@@ -131,6 +132,29 @@ mod tests {
         let (cut, cut_bytes) = prefix(&whole, &bytes, 2, name).unwrap();
         let batches = Object::decode(&whole, &bytes).unwrap().batches;
         assert_eq!(Object::decode(&cut, &cut_bytes).unwrap().batches, batches[..2]);
+    }
+
+    #[test]
+    fn manifests_of_the_recovered_history_are_tried_first_and_newest_first() {
+        let name = |epoch| Name { generation: generations::next(0, epoch), random: 0 };
+        let mut listing =
+            [4, 5, 6, 1_005, 1_006].map(|epoch| (name(epoch), Kind::Manifest)).to_vec();
+        listing.push((name(7), Kind::Object));
+        let recovered = Recovered { manifest: name(5), end_offset: 0, remote_only: 0..0, listing };
+        assert_eq!(recovered.candidates(), [6, 5, 4, 1_006, 1_005].map(name));
+    }
+
+    #[test]
+    fn object_with_records_of_a_later_leader_is_not_adopted() {
+        let name = Name { generation: generations::next(0, 5), random: 0 };
+        let listing = vec![(name, Kind::Object)];
+        let recovered = Recovered { manifest: name, end_offset: 3, remote_only: 0..3, listing };
+        for (last_epoch, is_adopted) in [(4, true), (5, true), (6, false)] {
+            let object =
+                ListedObject { name, end_offset: 3, last_epoch, ..ListedObject::default() };
+            let manifest = Manifest { objects: vec![object], ..Manifest::default() };
+            assert_eq!(recovered.adopt(manifest).is_some(), is_adopted, "epoch {last_epoch}");
+        }
     }
 
     #[test]

@@ -37,7 +37,19 @@ impl Outline {
             let expiry_ms = time_ms.saturating_add_unsigned(age_ms.saturating_mul(factor.into()));
             demands.now_ms.is_some_and(|now_ms| now_ms > expiry_ms)
         };
-        deletable_to(&segments, limits.bytes, is_too_old, demands)
+        let expired_to = deletable_to(&segments, limits.bytes, is_too_old, demands);
+        assert!(
+            expired_to <= self.0.last().map_or(0, |group| group.end_offset),
+            "records that are not uploaded would be deleted (TS1)"
+        );
+        expired_to
+    }
+
+    /// Panics unless the groups ascend, and the last one ends at `end_offset`.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self, end_offset: u64) {
+        assert!(self.0.is_sorted_by(|a, b| a.end_offset < b.end_offset));
+        assert!(self.0.last().is_none_or(|group| group.end_offset == end_offset));
     }
 }
 
@@ -71,6 +83,73 @@ mod tests {
             let by_age = Retention { ms: Some(kept), bytes: None };
             assert_eq!(retained_from(by_age, Some(1_000)), 1_000 - kept);
             assert_eq!(retained_from(by_age, None), 0, "the clock is not trusted");
+        }
+    }
+
+    /// Returns an outline of objects with ten offsets and ten bytes each.
+    fn outline(times_ms: &[i64]) -> Outline {
+        let objects = (1..).zip(times_ms).map(|(number, time_ms)| ListedObject {
+            end_offset: 10 * number,
+            bytes: 10,
+            last_append_time_ms: *time_ms,
+            ..ListedObject::default()
+        });
+        Outline::new(&Vec::from_iter(objects))
+    }
+
+    fn demands_at(now_ms: i64) -> Demands {
+        Demands { high_watermark: 100, now_ms: Some(now_ms), ..Demands::default() }
+    }
+
+    const BY_AGE: Retention = Retention { ms: Some(100), bytes: None };
+
+    #[test]
+    fn group_expires_with_its_newest_object_and_after_all_earlier_groups() {
+        assert_eq!(outline(&[0, 50, 0]).expired_to(BY_AGE, 0, &demands_at(150)), 10);
+        assert_eq!(outline(&[0, 50, 0]).expired_to(BY_AGE, 0, &demands_at(151)), 30);
+        assert_eq!(outline(&[50, 0, 0]).expired_to(BY_AGE, 0, &demands_at(150)), 0);
+    }
+
+    #[test]
+    fn records_that_are_not_uploaded_never_expire() {
+        let keep_nothing = Retention { ms: Some(0), bytes: Some(0) };
+        let demands = Demands { high_watermark: u64::MAX, ..demands_at(1_000) };
+        assert_eq!(outline(&[]).expired_to(keep_nothing, 500, &demands), 0);
+        assert_eq!(outline(&[0]).expired_to(keep_nothing, 500, &demands), 10);
+    }
+
+    #[test]
+    fn queue_that_holds_records_doubles_both_limits() {
+        let expired_to = |limits, later_bytes, now_ms, held_from| {
+            let mut demands = demands_at(now_ms);
+            demands.queues.held_from = Some(held_from);
+            outline(&[0]).expired_to(limits, later_bytes, &demands)
+        };
+        assert_eq!(expired_to(BY_AGE, 0, 101, 10), 10, "the queue has finished the object");
+        assert_eq!(expired_to(BY_AGE, 0, 200, 9), 0);
+        assert_eq!(expired_to(BY_AGE, 0, 201, 9), 10);
+        let by_size = Retention { ms: None, bytes: Some(100) };
+        assert_eq!(expired_to(by_size, 199, 0, 9), 0);
+        assert_eq!(expired_to(by_size, 200, 0, 9), 10);
+    }
+
+    #[test]
+    fn objects_that_all_queues_have_passed_expire_without_a_limit() {
+        for (passed_to, expected) in [(9, 0), (10, 10), (29, 10), (30, 30)] {
+            let mut demands = demands_at(0);
+            demands.queues.passed_to = Some(passed_to);
+            assert_eq!(outline(&[0; 3]).expired_to(Retention::default(), 0, &demands), expected);
+        }
+    }
+
+    #[test]
+    fn needed_records_outlast_the_limits() {
+        for (demands, expected) in [
+            (Demands { unacknowledged_from: Some(29), ..demands_at(1_000) }, 10),
+            (Demands { unacknowledged_from: Some(30), ..demands_at(1_000) }, 30),
+            (Demands { is_mirroring: true, ..demands_at(1_000) }, 0),
+        ] {
+            assert_eq!(outline(&[0; 3]).expired_to(BY_AGE, 0, &demands), expected);
         }
     }
 }

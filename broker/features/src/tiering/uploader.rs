@@ -6,6 +6,7 @@
 //!
 //! It uses no timers, tasks or clocks of its own, so that the simulator can run it unchanged.
 
+mod backlog;
 mod changes;
 mod sweep;
 
@@ -22,6 +23,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::sync::{Semaphore, oneshot};
 
+use self::backlog::{Backlog, Due};
 use self::sweep::Sweep;
 use super::directory::Directory;
 use super::policy::{Mode, Policy};
@@ -104,13 +106,6 @@ impl Summary {
             also_local: Outline::new(manifest.objects_from(pointer.local_start_offset)),
         }
     }
-}
-
-/// The records before `end_offset` are to be uploaded from the monotonic time `at`.
-#[derive(Clone, Copy)]
-struct Due {
-    at: Duration,
-    end_offset: u64,
 }
 
 /// Uploads one partition during one leader epoch.
@@ -228,21 +223,22 @@ impl Uploader {
 
     /// Whether the pending records fill an object, or the first one has waited long enough.
     async fn is_upload_due(&mut self) -> Result<bool, TieringError> {
-        let (policy, pending) = (self.host.policy(), pending_offsets(&self.handle));
-        let is_uploading = policy.mode == Mode::Upload && !pending.is_empty();
-        self.due.take_if(|due| !is_uploading || due.end_offset <= pending.start);
+        let policy = self.host.policy();
+        let pending = pending_offsets(&self.handle);
         let now = self.host.now();
-        if is_uploading && self.due.is_none_or(|due| due.at > now) {
-            let objects = local_log::estimate_bytes(&self.handle, &pending) / policy.object_bytes;
-            if let Some(rest) = (pending.end - pending.start - 1).checked_div(objects) {
-                // The records that do not fill another object can still wait.
-                self.due = Some(Due { at: now, end_offset: pending.end - rest });
-            } else if self.due.is_none() {
+        let full_objects =
+            || local_log::estimate_bytes(&self.handle, &pending) / policy.object_bytes;
+        let backlog = Backlog::classify(policy.mode, &pending, self.due, now, full_objects);
+        self.due = match backlog {
+            Backlog::Empty => None,
+            Backlog::Overdue(due) | Backlog::Waiting(due) => Some(due),
+            Backlog::Full { end_offset } => Some(Due { at: now, end_offset }),
+            Backlog::New => {
                 let waited = self.age_of(pending.start).await?;
                 let at = now + self.timing.upload_wait_max.saturating_sub(waited);
-                self.due = Some(Due { at, end_offset: pending.start + 1 });
+                Some(Due { at, end_offset: pending.start + 1 })
             }
-        }
+        };
         self.progress.lock().due_at = self.due.map(|due| due.at);
         Ok(self.due.is_some_and(|due| due.at <= now))
     }
@@ -301,6 +297,15 @@ impl Uploader {
         predecessor: Option<RemotePointer>,
         pointer: RemotePointer,
     ) -> Result<(), TieringError> {
+        if let Some(before) = predecessor {
+            // Otherwise a sweep that knows the predecessor could delete the new manifest (TS2).
+            assert!(
+                pointer.manifest == before.manifest
+                    || pointer.manifest.generation > before.manifest.generation,
+                "{pointer:?} is not later than {before:?}"
+            );
+            debug_assert!(pointer.local_start_offset >= before.local_start_offset);
+        }
         let change =
             RemoteChange { leader_epoch: self.leader_epoch, predecessor, pointer: Some(pointer) };
         if self.handle.commit_remote(change).await? {
@@ -340,5 +345,25 @@ impl Uploader {
         let (sender, result) = oneshot::channel();
         self.host.spawn_blocking(Box::new(move || _ = sender.send(work())));
         Ok(result.await.map_err(|_| BrokerError::Internal("a background task failed".into()))?)
+    }
+
+    /// Panics if the uploader violates an invariant between two steps.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        let progress = self.progress.lock();
+        assert_eq!(progress.due_at, self.due.map(|due| due.at));
+        self.sweep.check_invariants(progress.sweep_error.is_some());
+        // No name is written twice, and each is later than those of all earlier leaders.
+        if let Some(object) = self.uploaded {
+            assert!(object.name.generation <= self.generation);
+            assert!(generations::leader_epoch(object.name) >= self.leader_epoch);
+        }
+        // Sweeps and retention are safe only for a manifest that has been committed.
+        if let Some(Summary { pointer, all, also_local, .. }) = &self.summary {
+            let committed = self.handle.remote_pointer().expect("a pointer is never removed");
+            assert!(pointer.manifest.generation <= committed.manifest.generation);
+            all.check_invariants(pointer.end_offset);
+            also_local.check_invariants(pointer.end_offset);
+        }
     }
 }

@@ -123,6 +123,7 @@ impl Leader {
             }
             return;
         };
+        uploader.check_invariants();
         if let Err(error) = &result {
             cluster.count("failed steps");
             cluster.log(format_args!("uploader on {}: {error}", self.node));

@@ -85,6 +85,7 @@ impl Uploader {
 
     /// Replaces a pointer from before a recovery with one to the objects that are left.
     pub(super) async fn adopt(&mut self, pointer: RemotePointer) -> Result<(), TieringError> {
+        debug_assert!(self.may_predate_recovery(Some(pointer)), "{pointer:?} needs no adoption");
         let slots = Arc::clone(&self.slots);
         let _slot = slots.manifests.acquire().await;
         let recovered = Recovered {
@@ -130,7 +131,8 @@ impl Uploader {
         mut manifest: Manifest,
     ) -> Result<(), TieringError> {
         let (policy, log_start) = (self.host.policy(), self.handle.log_start_offset());
-        let deleted = manifest.objects.partition_point(|object| object.end_offset <= log_start);
+        let deleted =
+            manifest.objects.iter().take_while(|object| object.end_offset <= log_start).count();
         let mut unlisted: Vec<_> =
             manifest.objects.drain(..deleted).map(|object| (object.name, Kind::Object)).collect();
         unlisted.extend(predecessor.map(|it| (it.manifest, Kind::Manifest)));

@@ -128,6 +128,17 @@ impl Index {
         let was_present = sets.into_iter().any(|timers| timers.remove(timer));
         debug_assert!(was_present);
     }
+
+    /// Panics unless the sets agree with `by_id`.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        let sets = [&self.pending, &self.failed, &self.finished];
+        assert_eq!(sets.map(SortedSet::len).iter().sum::<usize>(), self.by_id.len());
+        for (_, timer) in self.by_id.iter_from((0, Timer::MIN)) {
+            assert!(sets.iter().any(|timers| timers.contains(timer)), "{timer:?} is in no set");
+        }
+        assert!(self.recurring.iter().all(|hash| self.find(hash.cast_unsigned()).is_some()));
+    }
 }
 
 /// Returns a hash that is the same in every version, and for which no client can find a second ID.

@@ -243,6 +243,27 @@ impl Machine {
         (&self.store.index, self.store.next_offset())
     }
 
+    /// Panics if the machine violates an invariant after an iteration.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        self.store.index.check_invariants();
+        let intents = self.relay.routes().flat_map(|(_, route)| &route.intent);
+        assert_eq!(self.publishing, intents.copied().collect());
+        assert!(self.contended.is_subset(&self.publishing));
+        assert!(self.waiting.values().all(|timers| timers.len() > 0));
+
+        let pending = &self.store.index.pending;
+        let mut routed = self.publishing.clone();
+        let waiting = self.waiting.values().flat_map(|timers| timers.iter_from(Timer::MIN));
+        for timer in waiting.chain(self.held.iter().copied()) {
+            assert!(pending.contains(timer), "{timer:?} is routed, but not pending");
+            assert!(routed.insert(timer), "{timer:?} is routed twice");
+        }
+        for timer in pending.iter_from(Timer::MIN).take_while(|timer| *timer < self.routed_until) {
+            assert!(routed.contains(&timer), "{timer:?} would never be published");
+        }
+    }
+
     /// Converts a wall time to the monotonic clock. A time in the past becomes now.
     fn monotonic_at(&self, wall_ms: i64) -> Duration {
         let remaining_ms = wall_ms.saturating_sub(self.now.wall_ms).try_into().unwrap_or(0);

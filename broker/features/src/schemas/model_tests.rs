@@ -136,8 +136,10 @@ fn run(seed: u64) {
                 let (from, count) = (lagging.next_offset, random.random_range(0..20));
                 let unread = fixture.log.iter().filter(|it| it.offset >= from);
                 unread.take(count).for_each(|record| lagging.apply(record).unwrap());
+                lagging.check_invariants();
             }
         }
+        fixture.local.registry.read().check_invariants();
     }
     let registry = fixture.local.registry.read();
     for (id, content) in (1..).zip(&model.schemas) {

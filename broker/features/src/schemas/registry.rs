@@ -297,6 +297,29 @@ impl Registry {
             is_deleted,
         }
     }
+
+    /// Panics unless the indexes and the usage agree with the schemas and the subjects.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        let entries = || self.schemas.values();
+        assert_eq!(self.usage.schemas, entries().filter(|entry| !entry.is_removed()).count());
+        assert_eq!(self.usage.bytes, entries().map(|entry| entry.definition.len()).sum::<usize>());
+        let mut versions = 0;
+        for subject in self.subjects.values() {
+            assert_ne!(*subject, Subject::default());
+            assert!(subject.versions.is_sorted_by(|a, b| a.number < b.number));
+            versions += subject.versions.len();
+        }
+        assert_eq!(self.usage.versions, versions);
+        for (id, entry) in self.entries() {
+            assert!(self.id_with_digest(entry.digest).is_some_and(|lowest| lowest <= id));
+            assert!(self.by_guid.contains_key(&entry.guid));
+            assert!(entry.versions.is_sorted_by(|a, b| a < b));
+            for (subject, number) in &entry.versions {
+                assert_eq!(self.version(subject, *number).map(|version| version.id), Some(id));
+            }
+        }
+    }
 }
 
 /// Inserts an item. Most of these lists never get a second one, so the first reserves no more.

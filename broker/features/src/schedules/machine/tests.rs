@@ -76,6 +76,7 @@ impl Fixture {
         self.machine.begin_iteration(self.now(), Arc::clone(&self.view), self.is_suspended);
         let result = work(&mut self.machine);
         self.machine.tick().unwrap();
+        self.machine.check_invariants();
         let output = self.machine.take_output();
         assert_eq!(output.base_offset, self.log_end);
         for (key, value) in output.records {

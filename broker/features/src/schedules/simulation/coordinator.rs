@@ -170,6 +170,10 @@ impl Coordinator {
             }
         }
         machine.tick()?;
+        // An injected bug is for the oracle to find.
+        if context.bug.is_none() {
+            machine.check_invariants();
+        }
         let output = machine.take_output();
         self.is_writing = !output.records.is_empty();
         if self.is_writing || !self.responses.is_empty() {

@@ -66,6 +66,9 @@ impl Leader {
         let mut shard = self.shard.take().map_or_else(|| self.load(cluster, context), Ok)?;
         if let Some(output) = self.committing.take() {
             run_actions(output, &mut shard);
+            if is_writing {
+                self.local.registry.read().check_invariants();
+            }
             self.respond(cluster, context)?;
         }
         if !self.calls.is_empty() || shard.next_deadline().is_some() {

@@ -55,6 +55,9 @@ impl Node {
             response.records.iter_mut().for_each(|record| corrupt(record, context.bug));
             let applied = self.local.apply(LogIdentity::default(), from, &response.records);
             applied.expect("the copy has everything before `from`");
+            if !response.records.is_empty() {
+                self.local.registry.read().check_invariants();
+            }
             match response.next_offset >= response.end_offset {
                 true => self.run(cluster, context, pending),
                 false => self.catch_up(cluster, context, pending),

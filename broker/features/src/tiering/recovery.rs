@@ -158,6 +158,24 @@ mod tests {
     }
 
     #[test]
+    fn object_that_passes_the_pointer_is_adopted_only_for_records_that_are_not_local() {
+        let name = Name::default();
+        let object = |base_offset, end_offset| ListedObject {
+            base_offset,
+            end_offset,
+            ..Default::default()
+        };
+        let objects = vec![object(0, 4), object(4, 9)];
+        for (local_start, adopted) in [(4, 1), (5, 2)] {
+            let listing = vec![(name, Kind::Object)];
+            let remote_only = 0..local_start;
+            let recovered = Recovered { manifest: name, end_offset: 6, remote_only, listing };
+            let manifest = Manifest { objects: objects.clone(), ..Manifest::default() };
+            assert_eq!(recovered.adopt(manifest).unwrap().objects, objects[..adopted]);
+        }
+    }
+
+    #[test]
     fn missing_object_never_moves_the_log_start() {
         assert_eq!(adopt(0..9, Some(1)), None);
         assert_eq!(adopt(0..3, None), None);

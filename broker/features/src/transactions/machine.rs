@@ -191,8 +191,11 @@ impl<T> Machine<T> {
         }
         let waiting = self.unfinished.remove(name).map(|it| it.waiting).unwrap_or_default();
         self.mark_changed(now, name);
-        for request in waiting {
+        // Requests can share a deadline, so remove all of them before any request waits again.
+        for request in &waiting {
             self.wait_deadlines.remove(&(request.until, name.into()));
+        }
+        for request in waiting {
             self.attempt(now, request);
         }
     }

@@ -292,6 +292,19 @@ fn last_epoch_is_followed_by_a_new_producer_id() {
 }
 
 #[test]
+fn request_that_waits_again_keeps_a_deadline_that_it_shared() {
+    let (mut harness, producer) = Harness::ongoing();
+    harness.end(producer, Commit, Protocol::Tv1);
+    // After the markers, these begin a transaction, wait for its markers, and are fenced.
+    assert_eq!(harness.enlist(producer, &[1], Enlist::Add), None);
+    assert_eq!(harness.end(producer, Commit, Protocol::Native), None);
+    assert_eq!(harness.enlist(producer, &[2], Enlist::Add), None);
+    assert_eq!(harness.write_markers(), Some(Err(Kind::Fenced)));
+    let wait_ms = MARKER_WAIT_MAX.as_millis().try_into().unwrap();
+    assert_eq!(harness.advance(wait_ms), Some(Err(Kind::Concurrent)));
+}
+
+#[test]
 fn forced_abort_spares_a_later_transaction() {
     let (mut it, producer) = Harness::ongoing();
     let abort =

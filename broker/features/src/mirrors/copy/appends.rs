@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::Step;
-use super::target::Target;
+use super::destination::Destination;
 use crate::error::BrokerError;
 use crate::replica::{AppendResults, AppendSet, MaySync};
 
@@ -23,7 +23,7 @@ pub(super) struct AppendUnit {
 }
 
 struct PendingWrites {
-    target: Arc<Target>,
+    destination: Arc<Destination>,
     /// Tells the fetcher that its state machine is ahead of the log.
     has_failed: Arc<AtomicBool>,
     outstanding: usize,
@@ -34,7 +34,7 @@ impl PendingWrites {
     /// Reports only the first error, which causes the later ones.
     fn fail(&self, error: &BrokerError) {
         if !self.has_failed.swap(true, Ordering::Relaxed) {
-            self.target.report_write(Some(error));
+            self.destination.report_write(Some(error));
         }
     }
 }
@@ -44,13 +44,18 @@ impl AppendUnit {
         self.writes
     }
 
-    pub(super) fn push(&mut self, target: &Arc<Target>, has_failed: &Arc<AtomicBool>, step: Step) {
+    pub(super) fn push(
+        &mut self,
+        destination: &Arc<Destination>,
+        has_failed: &Arc<AtomicBool>,
+        step: Step,
+    ) {
         let (outstanding, trim_to) = (step.writes.len(), step.trim_to);
         for write in step.writes {
-            self.set.push_mirrored(self.partitions.len(), &target.handle, write);
+            self.set.push_mirrored(self.partitions.len(), &destination.handle, write);
         }
-        let (target, has_failed) = (Arc::clone(target), Arc::clone(has_failed));
-        self.partitions.push(PendingWrites { target, has_failed, outstanding, trim_to });
+        let (destination, has_failed) = (Arc::clone(destination), Arc::clone(has_failed));
+        self.partitions.push(PendingWrites { destination, has_failed, outstanding, trim_to });
         self.writes += outstanding;
     }
 
@@ -71,9 +76,9 @@ async fn complete(mut results: AppendResults, mut partitions: Vec<PendingWrites>
             partition
                 .fail(&BrokerError::OutcomeUnknown { why: "the replicas did not commit in time" });
         } else if !partition.has_failed.load(Ordering::Relaxed) {
-            partition.target.report_write(None);
+            partition.destination.report_write(None);
             if let Some(offset) = partition.trim_to {
-                trims.push(partition.target.handle.trim_mirrored(offset));
+                trims.push(partition.destination.handle.trim_mirrored(offset));
             }
         }
     }

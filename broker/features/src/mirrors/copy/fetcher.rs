@@ -105,7 +105,7 @@ impl Fetcher {
         let (queries, indexes) = self.select(|route, need| {
             let Need::EpochEnd(epoch) = need else { return None };
             let current_leader_epoch = route.source_leader_epoch;
-            Some(EpochQuery { partition: route.target.name(), current_leader_epoch, epoch })
+            Some(EpochQuery { partition: route.destination.name(), current_leader_epoch, epoch })
         });
         if queries.is_empty() {
             return Ok(());
@@ -120,7 +120,7 @@ impl Fetcher {
 
     async fn find_bounds(&mut self) -> SourceResult<()> {
         let (names, indexes) =
-            self.select(|route, need| (need == Need::Bounds).then(|| route.target.name()));
+            self.select(|route, need| (need == Need::Bounds).then(|| route.destination.name()));
         if names.is_empty() {
             return Ok(());
         }
@@ -137,16 +137,17 @@ impl Fetcher {
     }
 
     async fn fetch(&mut self, connection: &mut dyn FetchConnection) -> SourceResult<()> {
-        let (partitions, indexes) = self.select(|Route { target, source_leader_epoch }, need| {
-            let Need::Records(offset) = need else { return None };
-            let (topic, partition) = (target.topic.source_id, target.index);
-            Some(FetchPosition {
-                topic,
-                partition,
-                current_leader_epoch: *source_leader_epoch,
-                offset,
-            })
-        });
+        let (partitions, indexes) =
+            self.select(|Route { destination, source_leader_epoch }, need| {
+                let Need::Records(offset) = need else { return None };
+                let (topic, partition) = (destination.topic.source_id, destination.index);
+                Some(FetchPosition {
+                    topic,
+                    partition,
+                    current_leader_epoch: *source_leader_epoch,
+                    offset,
+                })
+            });
         let is_joining = self.slots.iter().any(Slot::is_opening);
         if partitions.is_empty() {
             tokio::time::sleep(if is_joining { SHORT_WAIT } else { Backoff::MIN }).await;
@@ -194,7 +195,7 @@ impl Fetcher {
         if results.iter().flatten().all(|fetched| fetched.records.is_empty()) {
             return Ok(plan_writes(&self.context, &mut self.slots, exchange, indexes, results));
         }
-        let decompressor = Arc::clone(self.slots[0].route.target.handle.decompressor());
+        let decompressor = Arc::clone(self.slots[0].route.destination.handle.decompressor());
         let (context, mut slots) = (Arc::clone(&self.context), std::mem::take(&mut self.slots));
         let plan =
             move || Ok((plan_writes(&context, &mut slots, exchange, indexes, results), slots));

@@ -7,11 +7,11 @@
 
 mod appends;
 mod batches;
+mod destination;
 mod fetcher;
 mod partition;
 mod router;
 mod slots;
-mod target;
 #[cfg(test)]
 mod tests;
 
@@ -22,8 +22,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
+use self::destination::Destination;
 pub use self::partition::{Need, PartitionCopy, Progress, Step};
-use self::target::Target;
 use super::source::Sources;
 use crate::cluster::{GroupId, MirrorState, MirroredTopic, Node, SharedView};
 use crate::env::{Clock, Tasks};
@@ -35,7 +35,7 @@ const PASS_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The longest interval. A replica can come into service without a change of the metadata.
 const PASS_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
-type Targets = Vec<Arc<Target>>;
+type Destinations = Vec<Arc<Destination>>;
 
 /// A node's share of the copying.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub struct Copier {
     clock: Arc<dyn Clock>,
     tasks: Tasks,
     memory: Arc<Semaphore>,
-    targets: Mutex<BTreeMap<GroupId, Arc<Target>>>,
+    destinations: Mutex<BTreeMap<GroupId, Arc<Destination>>>,
 }
 
 impl Copier {
@@ -55,16 +55,18 @@ impl Copier {
         clock: Arc<dyn Clock>,
         tasks: &Tasks,
     ) -> Arc<Self> {
-        let (memory, targets) = (Arc::new(Semaphore::new(FETCHED_BYTES_MAX)), Mutex::default());
-        let copier = Arc::new(Self { node, sources, clock, tasks: tasks.clone(), memory, targets });
+        let (memory, destinations) =
+            (Arc::new(Semaphore::new(FETCHED_BYTES_MAX)), Mutex::default());
+        let copier =
+            Arc::new(Self { node, sources, clock, tasks: tasks.clone(), memory, destinations });
         tasks.spawn(Arc::clone(&copier).follow_metadata());
         copier
     }
 
     /// Returns a partition's progress, if this node leads and copies it.
     pub fn progress(&self, group: GroupId) -> Option<Progress> {
-        let target = Arc::clone(self.targets.lock().get(&group)?);
-        target.is_active().then(|| target.progress(self.clock.monotonic()))
+        let destination = Arc::clone(self.destinations.lock().get(&group)?);
+        destination.is_active().then(|| destination.progress(self.clock.monotonic()))
     }
 
     async fn follow_metadata(self: Arc<Self>) {
@@ -72,7 +74,7 @@ impl Copier {
         let mut routers = HashMap::new();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
-            self.update_targets(&view);
+            self.update_destinations(&view);
             self.update_routers(&view, &mut routers);
             let has_mirrors = !view.mirrors.is_empty();
             if has_mirrors {
@@ -84,76 +86,86 @@ impl Copier {
                 () = tokio::time::sleep(PASS_INTERVAL_MAX), if has_mirrors => {}
             }
         }
-        self.targets.lock().clear();
+        self.destinations.lock().clear();
     }
 
     /// Finds the partitions that this node must copy, and retires the others.
-    fn update_targets(&self, view: &SharedView) {
-        let (mut old, mut new) = (self.targets.lock().clone(), BTreeMap::new());
+    fn update_destinations(&self, view: &SharedView) {
+        let (mut old, mut new) = (self.destinations.lock().clone(), BTreeMap::new());
         for mirrored in view.mirrors.topics() {
             if mirrored.state == MirrorState::Mirroring {
-                let targets = self.targets_of(view, mirrored, &mut old);
-                new.extend(targets.into_iter().map(|target| (target.handle.group(), target)));
+                let destinations = self.destinations_of(view, mirrored, &mut old);
+                new.extend(
+                    destinations
+                        .into_iter()
+                        .map(|destination| (destination.handle.group(), destination)),
+                );
             }
         }
-        old.values().for_each(|target| target.retire());
-        *self.targets.lock() = new;
+        old.values().for_each(|destination| destination.retire());
+        *self.destinations.lock() = new;
     }
 
     /// Returns a topic's partitions that this node leads. Unchanged ones are taken from `old`.
-    fn targets_of(
+    fn destinations_of(
         &self,
         view: &SharedView,
         mirrored: &Arc<MirroredTopic>,
-        old: &mut BTreeMap<GroupId, Arc<Target>>,
-    ) -> Targets {
+        old: &mut BTreeMap<GroupId, Arc<Destination>>,
+    ) -> Destinations {
         let Some(topic) = view.topics.get(mirrored.name.as_str()) else { return Vec::new() };
         // This fails while the node's metadata cannot be trusted.
         if self.node.topic(&topic.name, &topic.id).is_err() {
             return Vec::new();
         }
-        let delete_retention_ms = target::delete_retention_ms(topic);
-        let mut targets = Vec::new();
+        let delete_retention_ms = destination::delete_retention_ms(topic);
+        let mut destinations = Vec::new();
         for (index, placement) in (0..).zip(&topic.partitions) {
             let Ok(handle) = self.node.route_partition(topic, &mirrored.topic_id, index) else {
                 continue;
             };
-            let target = match old.get(&placement.group).cloned() {
+            let destination = match old.get(&placement.group).cloned() {
                 Some(known) if known.is_for(&handle) => {
                     old.remove(&placement.group);
                     known
                 }
                 _ => {
-                    let target = Arc::new(Target::new(Arc::clone(mirrored), index, handle));
-                    self.tasks.spawn(Arc::clone(&target).claim_log(self.node.clone()));
-                    target
+                    let destination =
+                        Arc::new(Destination::new(Arc::clone(mirrored), index, handle));
+                    self.tasks.spawn(Arc::clone(&destination).claim_log(self.node.clone()));
+                    destination
                 }
             };
-            target.set_delete_retention_ms(delete_retention_ms);
-            targets.push(target);
+            destination.set_delete_retention_ms(delete_retention_ms);
+            destinations.push(destination);
         }
-        targets
+        destinations
     }
 
     /// `routers` are keyed by a mirror's name and its source's cluster ID.
     fn update_routers(
         self: &Arc<Self>,
         view: &SharedView,
-        routers: &mut HashMap<(String, String), watch::Sender<Targets>>,
+        routers: &mut HashMap<(String, String), watch::Sender<Destinations>>,
     ) {
         let mut wanted = HashMap::new();
         for mirror in view.mirrors.values() {
-            let is_copied = |it: &&Arc<Target>| it.topic.mirror == mirror.name;
-            let targets: Targets =
-                self.targets.lock().values().filter(is_copied).cloned().collect();
-            if !targets.is_empty() {
-                wanted.insert((mirror.name.clone(), mirror.source_cluster_id.clone()), targets);
+            let is_copied = |it: &&Arc<Destination>| it.topic.mirror == mirror.name;
+            let destinations: Destinations =
+                self.destinations.lock().values().filter(is_copied).cloned().collect();
+            if !destinations.is_empty() {
+                wanted
+                    .insert((mirror.name.clone(), mirror.source_cluster_id.clone()), destinations);
             }
         }
-        assign(routers, wanted, |(mirror, cluster_id), targets| {
-            let routing =
-                router::run(Arc::clone(self), mirror.clone(), cluster_id.clone(), targets.clone());
-            self.tasks.spawn(until_closed(targets, routing));
+        assign(routers, wanted, |(mirror, cluster_id), destinations| {
+            let routing = router::run(
+                Arc::clone(self),
+                mirror.clone(),
+                cluster_id.clone(),
+                destinations.clone(),
+            );
+            self.tasks.spawn(until_closed(destinations, routing));
         });
     }
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
+use super::destination::Destination;
 use super::fetcher::Fetcher;
-use super::target::Target;
-use super::{Backoff, Copier, Targets, assign, until_closed};
+use super::{Backoff, Copier, Destinations, assign, until_closed};
 use crate::mirrors::source::{BrokerId, SourceCluster, SourceLeader, SourceMetadata};
 
 /// The bounds on the interval between requests for the source's metadata. Highwater accepts a
@@ -27,7 +27,7 @@ pub(super) struct Context {
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Route {
-    pub(super) target: Arc<Target>,
+    pub(super) destination: Arc<Destination>,
     pub(super) source_leader_epoch: i32,
 }
 
@@ -35,7 +35,7 @@ pub(super) async fn run(
     copier: Arc<Copier>,
     mirror: String,
     cluster_id: String,
-    mut targets: watch::Receiver<Targets>,
+    mut destinations: watch::Receiver<Destinations>,
 ) {
     let expected = (!cluster_id.is_empty()).then_some(cluster_id.as_str());
     let opened = copier.sources.open(&mirror, expected);
@@ -43,14 +43,17 @@ pub(super) async fn run(
         Ok(source) => {
             let context = Arc::new(Context { copier, mirror, source, stale_routes: Notify::new() });
             let (metadata, fetchers) = (SourceMetadata::default(), HashMap::new());
-            Router { context, targets, metadata, fetchers }.run().await;
+            Router { context, destinations, metadata, fetchers }.run().await;
         }
         // The configuration cannot change while the node runs.
         Err(error) => {
             let problem = format!("node {}: {error}", copier.node.id());
-            targets.mark_changed();
-            while targets.changed().await.is_ok() {
-                targets.borrow().iter().for_each(|target| target.report_problem(&problem));
+            destinations.mark_changed();
+            while destinations.changed().await.is_ok() {
+                destinations
+                    .borrow()
+                    .iter()
+                    .for_each(|destination| destination.report_problem(&problem));
             }
         }
     }
@@ -58,7 +61,7 @@ pub(super) async fn run(
 
 struct Router {
     context: Arc<Context>,
-    targets: watch::Receiver<Targets>,
+    destinations: watch::Receiver<Destinations>,
     /// The latest that could be read. Fetchers continue with it while requests for more fail.
     metadata: SourceMetadata,
     fetchers: HashMap<BrokerId, watch::Sender<Vec<Route>>>,
@@ -68,11 +71,11 @@ impl Router {
     async fn run(mut self) {
         let mut backoff = Backoff::default();
         loop {
-            let targets = self.targets.borrow_and_update().clone();
-            let names = topic_names(&targets);
+            let destinations = self.destinations.borrow_and_update().clone();
+            let names = topic_names(&destinations);
             let refreshed = self.context.source.metadata(Some(&names)).await;
             let problem = refreshed.map(|it| self.metadata = it).err().map(|error| error.message);
-            let is_complete = self.route(targets, problem.as_deref());
+            let is_complete = self.route(destinations, problem.as_deref());
             let (wait_min, wait_max) = match (problem, is_complete) {
                 (Some(_), _) => (backoff.after_failure(), Duration::ZERO),
                 (None, false) => (REFRESH_INTERVAL_MIN, backoff.after_failure()),
@@ -83,7 +86,7 @@ impl Router {
             };
             tokio::time::sleep(wait_min).await;
             tokio::select! {
-                Ok(()) = self.targets.changed() => {}
+                Ok(()) = self.destinations.changed() => {}
                 () = self.context.stale_routes.notified() => {}
                 () = tokio::time::sleep(wait_max) => {}
             }
@@ -91,19 +94,19 @@ impl Router {
     }
 
     /// Returns whether every partition has a fetcher. `problem` is why the metadata is old.
-    fn route(&mut self, targets: Targets, problem: Option<&str>) -> bool {
+    fn route(&mut self, destinations: Destinations, problem: Option<&str>) -> bool {
         let mut routes: HashMap<BrokerId, Vec<Route>> = HashMap::new();
         let mut is_complete = true;
-        for target in targets {
-            match leader_of(&self.metadata, &target) {
+        for destination in destinations {
+            match leader_of(&self.metadata, &destination) {
                 Ok(SourceLeader { broker, epoch }) => {
                     routes
                         .entry(broker)
                         .or_default()
-                        .push(Route { target, source_leader_epoch: epoch });
+                        .push(Route { destination, source_leader_epoch: epoch });
                 }
                 Err(why) => {
-                    target.report_problem(problem.unwrap_or(why));
+                    destination.report_problem(problem.unwrap_or(why));
                     is_complete = false;
                 }
             }
@@ -116,18 +119,23 @@ impl Router {
     }
 }
 
-fn topic_names(targets: &[Arc<Target>]) -> Vec<String> {
-    let names: BTreeSet<&String> = targets.iter().map(|target| &target.topic.name).collect();
+fn topic_names(destinations: &[Arc<Destination>]) -> Vec<String> {
+    let names: BTreeSet<&String> =
+        destinations.iter().map(|destination| &destination.topic.name).collect();
     names.into_iter().cloned().collect()
 }
 
 /// One broker's metadata may be stale, so no error is final. Rounds decide that a topic is gone.
-fn leader_of<'a>(metadata: &'a SourceMetadata, target: &Target) -> Result<SourceLeader, &'a str> {
-    let topic = metadata.topics.get(&target.topic.name).ok_or("the source has no such topic")?;
+fn leader_of<'a>(
+    metadata: &'a SourceMetadata,
+    destination: &Destination,
+) -> Result<SourceLeader, &'a str> {
+    let topic =
+        metadata.topics.get(&destination.topic.name).ok_or("the source has no such topic")?;
     let topic = topic.as_ref().map_err(|error| error.message.as_str())?;
-    if topic.id != target.topic.source_id {
+    if topic.id != destination.topic.source_id {
         return Err("the source's topic was deleted and created again");
     }
-    let leader = topic.leaders.get(target.index as usize).copied().flatten();
+    let leader = topic.leaders.get(destination.index as usize).copied().flatten();
     leader.ok_or("the partition has no leader at the source")
 }

@@ -9,8 +9,8 @@ use futures::FutureExt;
 use tokio::task::JoinHandle;
 
 use super::appends::AppendUnit;
+use super::destination::Destination;
 use super::router::{Context, Route};
-use super::target::Target;
 use super::{Backoff, Need, PartitionCopy, Progress, Step};
 use crate::cluster::Node;
 use crate::error::BrokerError;
@@ -48,8 +48,8 @@ enum Stage {
 /// Returns a slot for each route, and keeps those of known partitions.
 pub(super) fn reroute(slots: Vec<Slot>, routes: &[Route]) -> Vec<Slot> {
     let mut known: HashMap<_, _> =
-        slots.into_iter().map(|slot| (Arc::as_ptr(&slot.route.target), slot)).collect();
-    let slot = |route: &Route| match known.remove(&Arc::as_ptr(&route.target)) {
+        slots.into_iter().map(|slot| (Arc::as_ptr(&slot.route.destination), slot)).collect();
+    let slot = |route: &Route| match known.remove(&Arc::as_ptr(&route.destination)) {
         Some(slot) if slot.route == *route => slot,
         other => {
             let mut stage = other.map_or(Stage::Closed, |slot| slot.stage);
@@ -67,10 +67,13 @@ pub(super) fn reroute(slots: Vec<Slot>, routes: &[Route]) -> Vec<Slot> {
     routes.iter().map(slot).collect()
 }
 
-async fn open(target: Arc<Target>, node: Node) -> Result<Box<PartitionCopy>, BrokerError> {
+async fn open(
+    destination: Arc<Destination>,
+    node: Node,
+) -> Result<Box<PartitionCopy>, BrokerError> {
     tokio::select! {
         () = node.stopped() => Err(BrokerError::NotLeader { leader: None }),
-        position = target.handle.mirror_position() => Ok(Box::new(PartitionCopy::new(&position?))),
+        position = destination.handle.mirror_position() => Ok(Box::new(PartitionCopy::new(&position?))),
     }
 }
 
@@ -81,11 +84,11 @@ impl Slot {
 
     /// Brings the state machine in line with the log, without waiting.
     pub(super) fn maintain(&mut self, context: &Context, now: Duration) {
-        let target = &self.route.target;
+        let destination = &self.route.destination;
         match &mut self.stage {
-            _ if !target.is_copying() => self.stage = Stage::Closed,
+            _ if !destination.is_copying() => self.stage = Stage::Closed,
             Stage::Closed if self.retry_at <= now => {
-                let opening = open(Arc::clone(target), context.copier.node.clone());
+                let opening = open(Arc::clone(destination), context.copier.node.clone());
                 self.stage = Stage::Opening(context.copier.tasks.spawn(opening));
             }
             Stage::Closed => {}
@@ -96,7 +99,7 @@ impl Slot {
                     self.update(context, now, |_| {});
                 }
                 Some(failed) => {
-                    target.report_write(failed.ok().and_then(Result::err).as_ref());
+                    destination.report_write(failed.ok().and_then(Result::err).as_ref());
                     (self.stage, self.retry_at) =
                         (Stage::Closed, now + self.backoff.after_failure());
                 }
@@ -123,12 +126,12 @@ impl Slot {
         change: impl FnOnce(&mut PartitionCopy),
     ) {
         let Stage::Open { copy, .. } = &mut self.stage else { return };
-        let target = &self.route.target;
-        copy.set_delete_retention_ms(target.delete_retention_ms());
+        let destination = &self.route.destination;
+        copy.set_delete_retention_ms(destination.delete_retention_ms());
         change(copy);
         let source_leader_epoch =
             copy.progress().source_high_watermark.and(Some(self.route.source_leader_epoch));
-        target.report(Progress { source_leader_epoch, ..copy.progress().clone() }, now);
+        destination.report(Progress { source_leader_epoch, ..copy.progress().clone() }, now);
         if copy.take_error() {
             self.retry_at = now + self.backoff.after_failure();
             context.stale_routes.notify_one();
@@ -143,7 +146,7 @@ impl Slot {
             // The connection has a backoff of its own.
             copy.take_error();
         }
-        self.route.target.report_problem(problem);
+        self.route.destination.report_problem(problem);
     }
 
     pub(super) fn on_fetched(
@@ -154,7 +157,7 @@ impl Slot {
         unit: &mut AppendUnit,
     ) {
         // The topic may have failed or begun to stop during the fetch.
-        if !self.route.target.is_copying() {
+        if !self.route.destination.is_copying() {
             return;
         }
         let mut step = Step::default();
@@ -166,12 +169,13 @@ impl Slot {
             step = copy.on_fetched(result, exchange.received_ms);
         });
         let Stage::Open { copy, has_failed_write } = &self.stage else { return };
-        let target = &self.route.target;
+        let destination = &self.route.destination;
         if !step.writes.is_empty() {
-            unit.push(target, has_failed_write, step);
-        } else if copy.progress().source_stable_offset == Some(target.handle.high_watermark()) {
+            unit.push(destination, has_failed_write, step);
+        } else if copy.progress().source_stable_offset == Some(destination.handle.high_watermark())
+        {
             // A write whose outcome was unknown has committed after all.
-            target.report_write(None);
+            destination.report_write(None);
         }
     }
 }

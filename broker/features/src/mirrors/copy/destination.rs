@@ -17,7 +17,7 @@ use crate::replica::{AppendSet, MaySync, MirrorAppend, MirrorProgress, Partition
 const OFFSETS_AGE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct Destination {
     pub(super) topic: Arc<MirroredTopic>,
     pub(super) index: u32,
     pub(super) handle: PartitionHandle,
@@ -35,8 +35,8 @@ struct State {
     write_problem: Option<String>,
 }
 
-/// A target equals only itself.
-impl PartialEq for Target {
+/// A destination equals only itself.
+impl PartialEq for Destination {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
     }
@@ -47,7 +47,7 @@ pub(super) fn delete_retention_ms(topic: &TopicView) -> Option<u64> {
     config.compact.then_some(config.delete_retention_ms)
 }
 
-impl Target {
+impl Destination {
     pub(super) fn new(topic: Arc<MirroredTopic>, index: u32, handle: PartitionHandle) -> Self {
         Self { topic, index, leader_epoch: handle.leader_epoch(), handle, state: Mutex::default() }
     }

@@ -132,6 +132,16 @@ impl Controller {
         }
     }
 
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        if let Some(round) = &self.round {
+            round.check_invariants();
+            assert!(!self.unused_numbers.contains(&round.number), "a round's number is used once");
+            assert_eq!(self.groups, round.groups, "the next round reads this one's groups by name");
+        }
+        assert!(self.lags.iter().map(|(at, _)| at).is_sorted(), "lags are in the order of time");
+    }
+
     pub(super) fn source(&mut self) -> SourceResult<Arc<dyn SourceCluster>> {
         if let Some(source) = &self.source {
             return Ok(Arc::clone(source));

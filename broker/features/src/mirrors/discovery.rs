@@ -153,6 +153,7 @@ impl Discovered {
         originals: Vec<SourceTopic>,
     ) -> Result<(), Interruption> {
         let configs = source.topic_configs(&names).await?;
+        debug_assert_eq!([originals.len(), configs.len()], [names.len(); 2]);
         let mut changes = Vec::new();
         for ((name, original), config) in names.into_iter().zip(originals).zip(configs) {
             let translation = config.map_err(|error| error.message).and_then(|it| translate(&it));
@@ -263,6 +264,8 @@ fn settings_change(
             settings,
         });
     };
+    debug_assert_eq!(copy.mirrored.state, MirrorState::Mirroring, "the copy follows the source");
+    debug_assert_eq!(copy.mirrored.source_id, original.id, "the settings are another topic's");
     let (set, unset) = difference(&copy.view.config, settings);
     let differs = !set.is_empty() || !unset.is_empty();
     differs.then(|| MetadataChange::ConfigureTopic {

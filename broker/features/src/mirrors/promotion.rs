@@ -59,6 +59,7 @@ impl Promotion {
 
     async fn try_step(&mut self, controller: &mut Controller) -> Result<Verdict, Interruption> {
         let (local, began_at) = (controller.target.local(), controller.clock.monotonic());
+        debug_assert!(self.baseline.is_some() || !self.is_copied, "M4: the baseline comes first");
         if let Some(verdict) = self.failure(&local) {
             return Ok(verdict);
         }
@@ -91,6 +92,10 @@ impl Promotion {
             }));
         }
         if !self.is_copied {
+            debug_assert!(
+                controller.round.as_ref().is_none_or(|round| round.is_final),
+                "M4: a promotion completes a round of its own"
+            );
             if !controller.advance().await? {
                 let why = controller.obstacle.as_deref().unwrap_or("its topics are changing");
                 return Ok(Verdict::Wait(why.to_owned()));

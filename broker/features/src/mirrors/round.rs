@@ -34,9 +34,10 @@ pub(super) type Watermarks = BTreeMap<GroupId, Watermark>;
 
 #[derive(Debug)]
 pub(super) struct Round {
-    number: u64,
+    pub(super) number: u64,
     pub(super) started_ms: i64,
-    is_final: bool,
+    /// Whether a promotion depends on it.
+    pub(super) is_final: bool,
     /// The topics to wait for. Those that the first comparison after the start finds are added.
     topics: BTreeMap<String, LocalTopic>,
     has_all_topics: bool,
@@ -72,6 +73,7 @@ pub(super) async fn read_bounds(
         return Ok(BTreeMap::new());
     }
     let offsets = source.list_offsets(&partitions, bound).await?;
+    debug_assert_eq!(offsets.len(), partitions.len());
     Ok(raft_groups.into_iter().zip(offsets).collect())
 }
 
@@ -89,6 +91,7 @@ impl Round {
         mut groups: BTreeSet<SourceGroup>,
     ) -> SourceResult<Self> {
         let topics = local.topics_in(MirrorState::Mirroring);
+        debug_assert!(!topics.is_empty(), "a round without topics would wait for nothing");
         // Log starts come first, because Kafka Streams deletes records after committing past them.
         let log_starts = read_bounds(source, &topics, LogBound::Start).await?;
         let mut round = Self {
@@ -127,6 +130,7 @@ impl Round {
         promoted: &BTreeSet<String>,
     ) -> SourceResult<()> {
         let results = source.committed_offsets(&groups, false).await?;
+        debug_assert_eq!(results.len(), groups.len());
         let mut results: BTreeMap<_, _> = groups.into_iter().zip(results).collect();
         // A transaction's records can be visible before its offsets. A promotion waits for those,
         // except in groups that read only other topics, which may stay busy.
@@ -141,6 +145,7 @@ impl Round {
         }
         if !moving.is_empty() {
             let stable = source.committed_offsets(&moving, true).await?;
+            debug_assert_eq!(stable.len(), moving.len());
             results.extend(moving.into_iter().zip(stable));
         }
         for (group, result) in results {
@@ -172,6 +177,7 @@ impl Round {
             }
             results => results?,
         };
+        debug_assert_eq!(results.len(), names.len());
         for (name, result) in names.into_iter().zip(results) {
             let is_share_group = listed.contains(&name);
             let is_unsupported =
@@ -263,6 +269,25 @@ impl Round {
         self.has_schemas && self.unread.is_empty()
     }
 
+    /// Checks that the round waits for every partition in which it has a position (M3).
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        for (name, topic) in &self.topics {
+            assert_eq!(topic.mirrored.state, MirrorState::Mirroring, "topic '{name}'");
+        }
+        let partitions = self.topics.values().flat_map(LocalTopic::partitions);
+        let awaited: BTreeSet<GroupId> = partitions.map(|(_, raft_group)| raft_group).collect();
+        let offsets = self.offsets.iter().flat_map(|(_, offsets)| offsets);
+        for raft_group in offsets.map(|offset| &offset.raft_group).chain(self.log_starts.keys()) {
+            assert!(awaited.contains(raft_group), "Raft group {raft_group} is not awaited");
+        }
+        for ((queue, topic), floors) in &self.floors {
+            let partitions = self.topics[topic].view.partitions.len();
+            assert!(floors.keys().all(|index| (*index as usize) < partitions), "queue '{queue}'");
+        }
+        assert!(self.has_all_topics || self.watermarks.is_empty(), "watermarks precede the topics");
+    }
+
     /// Applies the positions, and returns what was not copied. It can be repeated.
     pub(super) async fn apply(
         &self,
@@ -270,6 +295,7 @@ impl Round {
         reports: &Reports,
     ) -> Result<Vec<MirrorProblem>, Interruption> {
         assert!(self.obstacle(reports).is_none(), "a round is applied after its records");
+        debug_assert!(self.has_all_topics, "M3: the watermarks are read after the positions");
         let mut problems = self.unread.clone();
         self.apply_offsets(target, &mut problems).await?;
         self.apply_floors(target, &mut problems).await?;

@@ -50,6 +50,7 @@ impl AppendUnit {
         has_failed: &Arc<AtomicBool>,
         step: Step,
     ) {
+        debug_assert!(!step.writes.is_empty(), "only a write can confirm a partition's step");
         let (outstanding, trim_to) = (step.writes.len(), step.trim_to);
         for write in step.writes {
             self.set.push_mirrored(self.partitions.len(), &destination.handle, write);

@@ -6,8 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::{Backoff, Progress};
-use crate::cluster::topic_config::TopicConfig;
-use crate::cluster::{MirroredTopic, Node, TopicView};
+use crate::cluster::MirroredTopic;
 use crate::error::BrokerError;
 use crate::mirrors::source::TopicPartition;
 use crate::replica::{AppendSet, MaySync, MirrorAppend, MirrorProgress, PartitionHandle};
@@ -40,11 +39,6 @@ impl PartialEq for Destination {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
     }
-}
-
-pub(super) fn delete_retention_ms(topic: &TopicView) -> Option<u64> {
-    let config = TopicConfig::read(&topic.config);
-    config.compact.then_some(config.delete_retention_ms)
 }
 
 impl Destination {
@@ -96,6 +90,7 @@ impl Destination {
     }
 
     pub(super) fn report(&self, progress: Progress, now: Duration) {
+        progress.check_invariants();
         let mut state = self.state.lock();
         if state.progress.failure.is_none() {
             (state.progress, state.reported_at) = (progress, now);
@@ -115,15 +110,21 @@ impl Destination {
         self.state.lock().write_problem = lasting.map(|it| format!("cannot write the copy: {it}"));
     }
 
-    /// Makes a new log reject clients, even if the source cannot be reached.
-    pub(super) async fn claim_log(self: Arc<Self>, node: Node) {
-        tokio::select! {
-            () = node.stopped() => {}
-            () = self.claim_until_done() => {}
-        }
+    /// Checks a destination that the copier still holds.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        assert!(self.leader_epoch <= self.handle.leader_epoch(), "the leader epoch has decreased");
+        let state = self.state.lock();
+        assert!(!state.is_retired, "a retired partition is still routed");
+        assert_eq!(
+            state.progress.source_leader_epoch.is_some(),
+            state.progress.source_high_watermark.is_some(),
+            "M3: a round can use the source's offsets only with their leader epoch"
+        );
     }
 
-    async fn claim_until_done(&self) {
+    /// Makes a new log reject clients, even if the source cannot be reached.
+    pub(super) async fn claim_log(self: Arc<Self>) {
         let mut backoff = Backoff::default();
         while self.is_active() {
             let result = self.claim_if_empty().await;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::appends::AppendUnit;
 use super::partition::STEP_WRITES_MAX;
@@ -91,6 +91,10 @@ impl Fetcher {
             let known = std::mem::take(&mut self.slots);
             self.slots = slots::reroute(known, &self.routes.borrow_and_update());
         }
+        debug_assert!(
+            !self.slots.is_empty() || self.routes.has_changed().is_err(),
+            "slots are lost"
+        );
         let now = self.now();
         self.slots.iter_mut().for_each(|slot| slot.maintain(&self.context, now));
     }
@@ -111,6 +115,7 @@ impl Fetcher {
             return Ok(());
         }
         let ends = connection.epoch_ends(&queries).await?;
+        debug_assert_eq!(ends.len(), queries.len());
         let now = self.now();
         for (index, end) in indexes.into_iter().zip(ends) {
             self.slots[index].update(&self.context, now, |copy| copy.on_epoch_end(end));
@@ -126,6 +131,7 @@ impl Fetcher {
         }
         let starts = self.context.source.list_offsets(&names, LogBound::Start).await?;
         let ends = self.context.source.list_offsets(&names, LogBound::HighWatermark).await?;
+        debug_assert_eq!([starts.len(), ends.len()], [names.len(); 2]);
         let now = self.now();
         for (index, bounds) in indexes.into_iter().zip(starts.into_iter().zip(ends)) {
             self.slots[index].update(&self.context, now, |copy| match bounds {
@@ -164,6 +170,7 @@ impl Fetcher {
         let turn = acquire(&self.in_flight, 1).await;
         let memory = acquire(&self.context.copier.memory, bytes.min(FETCHED_BYTES_MAX)).await;
         let results = connection.finish_fetch(&request).await?;
+        debug_assert!(results.is_empty() || results.len() == indexes.len());
         self.backoff = Backoff::default();
         let record_bytes: usize = results.iter().flatten().map(|it| it.records.len()).sum();
         let exchange = Exchange {
@@ -195,13 +202,17 @@ impl Fetcher {
         if results.iter().flatten().all(|fetched| fetched.records.is_empty()) {
             return Ok(plan_writes(&self.context, &mut self.slots, exchange, indexes, results));
         }
-        let decompressor = Arc::clone(self.slots[0].route.destination.handle.decompressor());
+        let partition = self.slots[0].route.destination.handle.clone();
         let (context, mut slots) = (Arc::clone(&self.context), std::mem::take(&mut self.slots));
-        let plan =
-            move || Ok((plan_writes(&context, &mut slots, exchange, indexes, results), slots));
+        let (sender, mut planned) = oneshot::channel();
+        let plan = move || {
+            let unit = plan_writes(&context, &mut slots, exchange, indexes, results);
+            _ = sender.send((unit, slots));
+        };
         let Context { copier, mirror, .. } = &*self.context;
-        match decompressor.check_restored(&copier.tasks, mirror, plan).await {
-            Ok((unit, slots)) => {
+        match copier.host.run_decoding(mirror, &partition, Box::new(plan)).await {
+            Ok(()) => {
+                let (unit, slots) = planned.try_recv().expect("the work has completed");
                 self.slots = slots;
                 Ok(unit)
             }
@@ -214,13 +225,11 @@ impl Fetcher {
     }
 
     fn append(&self, unit: AppendUnit, permits: [OwnedSemaphorePermit; 2]) {
-        let (committed, node) = (unit.submit(), self.context.copier.node.clone());
-        self.context.copier.tasks.spawn(async move {
-            tokio::select! {
-                () = node.stopped() => {}
-                () = committed => drop(permits),
-            }
-        });
+        let committed = unit.submit();
+        self.context.copier.host.spawn(Box::pin(async move {
+            committed.await;
+            drop(permits);
+        }));
     }
 }
 

@@ -1,21 +1,25 @@
 //! Copies records from a mirror's source into the partitions that this node leads
 //! (docs/adr/0090-copying-records-from-a-source.md).
 //!
-//! [`PartitionCopy`] holds the rules. [`Copier`] follows the metadata, and gives each mirror's
-//! partitions to a [`router`], which divides them among one [`fetcher`] for each source broker. A
-//! task ends when the channel from its parent closes.
+//! [`PartitionCopy`] holds the rules. [`Copier`] gives each mirror's partitions to a [`router`],
+//! which divides them among one [`fetcher`] for each source broker. A task ends when the channel
+//! from its parent closes.
+//!
+//! The simulator runs everything except [`host`], on a paused tokio clock. For its seeds to replay,
+//! every `select!` must be `biased`, and no effect may depend on the order of a hash map.
 
 mod appends;
 mod batches;
 mod destination;
 mod fetcher;
+pub(super) mod host;
 mod partition;
 mod router;
 mod slots;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,29 +27,38 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use self::destination::Destination;
+use self::host::{Host, NodeHost};
 pub use self::partition::{Need, PartitionCopy, Progress, Step};
 use super::source::Sources;
-use crate::cluster::{GroupId, MirrorState, MirroredTopic, Node, SharedView};
+use crate::cluster::{GroupId, MirrorView, MirroredTopic, Node};
 use crate::env::{Clock, Tasks};
+use crate::replica::PartitionHandle;
 
 /// The memory of a node's fetch responses, from their arrival until their batches are committed.
 const FETCHED_BYTES_MAX: usize = 32 << 20;
-/// The shortest interval between passes over the mirrored partitions. Elections come in bursts.
-const PASS_INTERVAL_MIN: Duration = Duration::from_millis(50);
-/// The longest interval. A replica can come into service without a change of the metadata.
-const PASS_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 type Destinations = Vec<Arc<Destination>>;
+
+/// A partition that this node leads and must copy.
+pub(super) struct LedPartition {
+    pub(super) mirror: Arc<MirrorView>,
+    pub(super) topic: Arc<MirroredTopic>,
+    pub(super) index: u32,
+    pub(super) handle: PartitionHandle,
+    /// `None` if the topic is not compacted.
+    pub(super) delete_retention_ms: Option<u64>,
+}
 
 /// A node's share of the copying.
 #[derive(Debug)]
 pub struct Copier {
-    node: Node,
+    host: Arc<dyn Host>,
     sources: Arc<dyn Sources>,
     clock: Arc<dyn Clock>,
-    tasks: Tasks,
     memory: Arc<Semaphore>,
     destinations: Mutex<BTreeMap<GroupId, Arc<Destination>>>,
+    /// By a mirror's name and its source's cluster ID.
+    routers: Mutex<BTreeMap<(String, String), watch::Sender<Destinations>>>,
 }
 
 impl Copier {
@@ -55,12 +68,25 @@ impl Copier {
         clock: Arc<dyn Clock>,
         tasks: &Tasks,
     ) -> Arc<Self> {
-        let (memory, destinations) =
-            (Arc::new(Semaphore::new(FETCHED_BYTES_MAX)), Mutex::default());
-        let copier =
-            Arc::new(Self { node, sources, clock, tasks: tasks.clone(), memory, destinations });
-        tasks.spawn(Arc::clone(&copier).follow_metadata());
+        let host = Arc::new(NodeHost { node: node.clone(), tasks: tasks.clone() });
+        let copier = Self::new(host, sources, clock);
+        tasks.spawn(host::follow_metadata(node, Arc::clone(&copier)));
         copier
+    }
+
+    pub(super) fn new(
+        host: Arc<dyn Host>,
+        sources: Arc<dyn Sources>,
+        clock: Arc<dyn Clock>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            host,
+            sources,
+            clock,
+            memory: Arc::new(Semaphore::new(FETCHED_BYTES_MAX)),
+            destinations: Mutex::default(),
+            routers: Mutex::default(),
+        })
     }
 
     /// Returns a partition's progress, if this node leads and copies it.
@@ -69,111 +95,67 @@ impl Copier {
         destination.is_active().then(|| destination.progress(self.clock.monotonic()))
     }
 
-    async fn follow_metadata(self: Arc<Self>) {
-        let mut views = self.node.watch_shared_view();
-        let mut routers = HashMap::new();
-        loop {
-            let view = Arc::clone(&views.borrow_and_update());
-            self.update_destinations(&view);
-            self.update_routers(&view, &mut routers);
-            let has_mirrors = !view.mirrors.is_empty();
-            if has_mirrors {
-                tokio::time::sleep(PASS_INTERVAL_MIN).await;
-            }
-            tokio::select! {
-                () = self.node.stopped() => break,
-                Ok(()) = views.changed() => {}
-                () = tokio::time::sleep(PASS_INTERVAL_MAX), if has_mirrors => {}
-            }
-        }
-        self.destinations.lock().clear();
-    }
-
-    /// Finds the partitions that this node must copy, and retires the others.
-    fn update_destinations(&self, view: &SharedView) {
-        let (mut old, mut new) = (self.destinations.lock().clone(), BTreeMap::new());
-        for mirrored in view.mirrors.topics() {
-            if mirrored.state == MirrorState::Mirroring {
-                let destinations = self.destinations_of(view, mirrored, &mut old);
-                new.extend(
-                    destinations
-                        .into_iter()
-                        .map(|destination| (destination.handle.group(), destination)),
-                );
-            }
-        }
-        old.values().for_each(|destination| destination.retire());
-        *self.destinations.lock() = new;
-    }
-
-    /// Returns a topic's partitions that this node leads. Unchanged ones are taken from `old`.
-    fn destinations_of(
-        &self,
-        view: &SharedView,
-        mirrored: &Arc<MirroredTopic>,
-        old: &mut BTreeMap<GroupId, Arc<Destination>>,
-    ) -> Destinations {
-        let Some(topic) = view.topics.get(mirrored.name.as_str()) else { return Vec::new() };
-        // This fails while the node's metadata cannot be trusted.
-        if self.node.topic(&topic.name, &topic.id).is_err() {
-            return Vec::new();
-        }
-        let delete_retention_ms = destination::delete_retention_ms(topic);
-        let mut destinations = Vec::new();
-        for (index, placement) in (0..).zip(&topic.partitions) {
-            let Ok(handle) = self.node.route_partition(topic, &mirrored.topic_id, index) else {
-                continue;
-            };
-            let destination = match old.get(&placement.group).cloned() {
+    /// Copies these partitions from now on, and retires the others.
+    pub(super) fn update(self: &Arc<Self>, partitions: Vec<LedPartition>) {
+        let mut old = self.destinations.lock().clone();
+        let mut new = BTreeMap::new();
+        let mut by_mirror = BTreeMap::<_, Destinations>::new();
+        for LedPartition { mirror, topic, index, handle, delete_retention_ms } in partitions {
+            let group = handle.group();
+            let destination = match old.get(&group).cloned() {
                 Some(known) if known.is_for(&handle) => {
-                    old.remove(&placement.group);
+                    old.remove(&group);
                     known
                 }
                 _ => {
-                    let destination =
-                        Arc::new(Destination::new(Arc::clone(mirrored), index, handle));
-                    self.tasks.spawn(Arc::clone(&destination).claim_log(self.node.clone()));
+                    let destination = Arc::new(Destination::new(topic, index, handle));
+                    self.host.spawn(Box::pin(Arc::clone(&destination).claim_log()));
                     destination
                 }
             };
             destination.set_delete_retention_ms(delete_retention_ms);
-            destinations.push(destination);
+            let key = (mirror.name.clone(), mirror.source_cluster_id.clone());
+            by_mirror.entry(key).or_default().push(Arc::clone(&destination));
+            let duplicate = new.insert(group, destination);
+            debug_assert!(duplicate.is_none(), "Raft group {group} has two partitions");
         }
-        destinations
-    }
-
-    /// `routers` are keyed by a mirror's name and its source's cluster ID.
-    fn update_routers(
-        self: &Arc<Self>,
-        view: &SharedView,
-        routers: &mut HashMap<(String, String), watch::Sender<Destinations>>,
-    ) {
-        let mut wanted = HashMap::new();
-        for mirror in view.mirrors.values() {
-            let is_copied = |it: &&Arc<Destination>| it.topic.mirror == mirror.name;
-            let destinations: Destinations =
-                self.destinations.lock().values().filter(is_copied).cloned().collect();
-            if !destinations.is_empty() {
-                wanted
-                    .insert((mirror.name.clone(), mirror.source_cluster_id.clone()), destinations);
-            }
-        }
-        assign(routers, wanted, |(mirror, cluster_id), destinations| {
+        old.values().for_each(|destination| destination.retire());
+        *self.destinations.lock() = new;
+        assign(&mut self.routers.lock(), by_mirror, |(mirror, cluster_id), destinations| {
             let routing = router::run(
                 Arc::clone(self),
                 mirror.clone(),
                 cluster_id.clone(),
                 destinations.clone(),
             );
-            self.tasks.spawn(until_closed(destinations, routing));
+            self.host.spawn(Box::pin(until_closed(destinations, routing)));
         });
+    }
+
+    /// Checks that each partition belongs to the running router of its mirror, and to no other.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        let mut unrouted = self.destinations.lock().clone();
+        for ((mirror, _), router) in &*self.routers.lock() {
+            assert!(!router.is_closed(), "the router of mirror '{mirror}' has exited");
+            assert!(!router.borrow().is_empty(), "the router of mirror '{mirror}' has no work");
+            for destination in &*router.borrow() {
+                assert_eq!(destination.topic.mirror, *mirror);
+                assert_eq!(
+                    unrouted.remove(&destination.handle.group()).as_ref(),
+                    Some(destination)
+                );
+                destination.check_invariants();
+            }
+        }
+        assert!(unrouted.is_empty(), "partitions without a router: {:?}", unrouted.keys());
     }
 }
 
 /// Sends each task its work. It starts the tasks of new keys, and ends those without work.
-fn assign<K: Eq + std::hash::Hash, T: PartialEq>(
-    tasks: &mut HashMap<K, watch::Sender<T>>,
-    wanted: HashMap<K, T>,
+fn assign<K: Ord, T: PartialEq>(
+    tasks: &mut BTreeMap<K, watch::Sender<T>>,
+    wanted: BTreeMap<K, T>,
     start: impl Fn(&K, watch::Receiver<T>),
 ) {
     tasks.retain(|key, task| wanted.contains_key(key) && !task.is_closed());
@@ -192,6 +174,7 @@ fn assign<K: Eq + std::hash::Hash, T: PartialEq>(
 
 async fn until_closed<T>(mut channel: watch::Receiver<T>, work: impl Future<Output = ()>) {
     tokio::select! {
+        biased;
         () = async { while channel.changed().await.is_ok() {} } => {}
         () = work => {}
     }

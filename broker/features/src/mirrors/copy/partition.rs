@@ -41,6 +41,13 @@ impl Progress {
         self.source_stable_offset = None;
         self.source_leader_epoch = None;
     }
+
+    pub(super) fn check_invariants(&self) {
+        let has_offsets = self.source_high_watermark.is_some();
+        debug_assert_eq!(self.source_stable_offset.is_some(), has_offsets);
+        debug_assert!(has_offsets || self.source_leader_epoch.is_none(), "{self:?}");
+        debug_assert!(!has_offsets || self.failure.is_none(), "a failed copy has no lag: {self:?}");
+    }
 }
 
 /// The request that a partition needs next.
@@ -133,6 +140,19 @@ impl PartitionCopy {
         }
     }
 
+    /// Checks what must hold after any response, valid or not. It takes constant time.
+    pub(super) fn check_invariants(&self) {
+        self.progress.check_invariants();
+        if self.progress.source_high_watermark.is_some() {
+            debug_assert!(self.is_validated, "the offsets predate an error or election: {self:?}");
+            debug_assert!(!self.is_out_of_range, "the offsets predate a rejection: {self:?}");
+        }
+        if self.caught_up_ms == 0 {
+            debug_assert_eq!(self.stored.caught_up_ms, 0, "the copy has not begun");
+            debug_assert_eq!(self.catching_up_to, None, "the copy has not begun");
+        }
+    }
+
     fn position(&self) -> u64 {
         self.end.max(self.source_start)
     }
@@ -190,6 +210,7 @@ impl PartitionCopy {
 
     /// Finds out on which side of the source's log the position is.
     pub fn on_bounds(&mut self, start: u64, high_watermark: u64) {
+        debug_assert_eq!(self.need(), Need::Bounds);
         let rejected = self.position();
         (self.source_start, self.is_out_of_range) = (start, false);
         if high_watermark < self.end {
@@ -228,6 +249,10 @@ impl PartitionCopy {
                 self.on_unreadable(position, &message);
             }
             Err(error) => self.on_error(error.message),
+        }
+        if let Some(offset) = step.trim_to {
+            debug_assert!(offset <= self.source_start, "M1: the source still has trimmed records");
+            debug_assert!(!step.writes.is_empty(), "a trim takes effect only after a write");
         }
         step
     }
@@ -298,6 +323,8 @@ impl PartitionCopy {
             if records.is_some() {
                 self.write_gaps(offsets.start, step);
                 step.writes.push(self.write(records));
+                // The log assigns offsets itself, and would accept a batch at the wrong ones.
+                assert_eq!(self.end, offsets.end, "M1: a batch keeps the source's offsets");
             }
             reached = offsets.end;
         }
@@ -364,6 +391,7 @@ impl PartitionCopy {
     }
 
     fn write_gaps(&mut self, to: u64, step: &mut Step) {
+        debug_assert!(self.end <= to, "the copy is never truncated");
         while self.end < to {
             let offsets = u32::try_from(to - self.end).unwrap_or(u32::MAX);
             let gap = batch::gap(offsets.min(GAP_OFFSETS_MAX));
@@ -373,6 +401,12 @@ impl PartitionCopy {
     }
 
     fn write(&mut self, batch: Option<(Bytes, BatchHeader)>) -> MirrorAppend {
+        if let Some((_, header)) = &batch {
+            debug_assert!(
+                !(header.is_idempotent() || header.is_transactional() || header.is_control()),
+                "a copied batch has no producer, and is not a marker: {header:?}"
+            );
+        }
         let base_offset = self.end;
         self.end += batch.as_ref().map_or(0, |(_, header)| u64::from(header.offset_span()));
         MirrorAppend { leader_epoch: self.leader_epoch, base_offset, progress: self.stored, batch }

@@ -1,6 +1,6 @@
 //! Divides one mirror's partitions among fetchers, by their leaders at the source.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,12 +42,12 @@ pub(super) async fn run(
     match opened {
         Ok(source) => {
             let context = Arc::new(Context { copier, mirror, source, stale_routes: Notify::new() });
-            let (metadata, fetchers) = (SourceMetadata::default(), HashMap::new());
+            let (metadata, fetchers) = (SourceMetadata::default(), BTreeMap::new());
             Router { context, destinations, metadata, fetchers }.run().await;
         }
         // The configuration cannot change while the node runs.
         Err(error) => {
-            let problem = format!("node {}: {error}", copier.node.id());
+            let problem = format!("node {}: {error}", copier.host.node_id());
             destinations.mark_changed();
             while destinations.changed().await.is_ok() {
                 destinations
@@ -64,7 +64,7 @@ struct Router {
     destinations: watch::Receiver<Destinations>,
     /// The latest that could be read. Fetchers continue with it while requests for more fail.
     metadata: SourceMetadata,
-    fetchers: HashMap<BrokerId, watch::Sender<Vec<Route>>>,
+    fetchers: BTreeMap<BrokerId, watch::Sender<Vec<Route>>>,
 }
 
 impl Router {
@@ -86,6 +86,7 @@ impl Router {
             };
             tokio::time::sleep(wait_min).await;
             tokio::select! {
+                biased;
                 Ok(()) = self.destinations.changed() => {}
                 () = self.context.stale_routes.notified() => {}
                 () = tokio::time::sleep(wait_max) => {}
@@ -95,7 +96,7 @@ impl Router {
 
     /// Returns whether every partition has a fetcher. `problem` is why the metadata is old.
     fn route(&mut self, destinations: Destinations, problem: Option<&str>) -> bool {
-        let mut routes: HashMap<BrokerId, Vec<Route>> = HashMap::new();
+        let mut routes: BTreeMap<BrokerId, Vec<Route>> = BTreeMap::new();
         let mut is_complete = true;
         for destination in destinations {
             match leader_of(&self.metadata, &destination) {
@@ -113,7 +114,7 @@ impl Router {
         }
         assign(&mut self.fetchers, routes, |broker, routes| {
             let fetcher = Fetcher::new(Arc::clone(&self.context), *broker, routes.clone());
-            self.context.copier.tasks.spawn(until_closed(routes, fetcher.run()));
+            self.context.copier.host.spawn(Box::pin(until_closed(routes, fetcher.run())));
         });
         is_complete
     }

@@ -5,16 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::FutureExt;
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::appends::AppendUnit;
-use super::destination::Destination;
 use super::router::{Context, Route};
 use super::{Backoff, Need, PartitionCopy, Progress, Step};
-use crate::cluster::Node;
 use crate::error::BrokerError;
 use crate::mirrors::source::{Fetched, SourceResult};
+use crate::replica::MirrorPosition;
 
 /// The delay after a failed write. Each attempt fetches the records again.
 const WRITE_BACKOFF: Duration = Duration::from_millis(500);
@@ -38,7 +36,7 @@ pub(super) struct Slot {
 enum Stage {
     Closed,
     /// A task reads the log's position, so that a slow partition delays no other.
-    Opening(JoinHandle<Result<Box<PartitionCopy>, BrokerError>>),
+    Opening(oneshot::Receiver<Result<MirrorPosition, BrokerError>>),
     Open {
         copy: Box<PartitionCopy>,
         has_failed_write: Arc<AtomicBool>,
@@ -67,16 +65,6 @@ pub(super) fn reroute(slots: Vec<Slot>, routes: &[Route]) -> Vec<Slot> {
     routes.iter().map(slot).collect()
 }
 
-async fn open(
-    destination: Arc<Destination>,
-    node: Node,
-) -> Result<Box<PartitionCopy>, BrokerError> {
-    tokio::select! {
-        () = node.stopped() => Err(BrokerError::NotLeader { leader: None }),
-        position = destination.handle.mirror_position() => Ok(Box::new(PartitionCopy::new(&position?))),
-    }
-}
-
 impl Slot {
     pub(super) fn is_opening(&self) -> bool {
         matches!(self.stage, Stage::Opening(_))
@@ -88,17 +76,21 @@ impl Slot {
         match &mut self.stage {
             _ if !destination.is_copying() => self.stage = Stage::Closed,
             Stage::Closed if self.retry_at <= now => {
-                let opening = open(Arc::clone(destination), context.copier.node.clone());
-                self.stage = Stage::Opening(context.copier.tasks.spawn(opening));
+                let (sender, position) = oneshot::channel();
+                let handle = destination.handle.clone();
+                let read = async move { _ = sender.send(handle.mirror_position().await) };
+                context.copier.host.spawn(Box::pin(read));
+                self.stage = Stage::Opening(position);
             }
             Stage::Closed => {}
-            Stage::Opening(task) => match tokio::task::unconstrained(task).now_or_never() {
-                None => {}
-                Some(Ok(Ok(copy))) => {
+            Stage::Opening(position) => match position.try_recv() {
+                Err(TryRecvError::Empty) => {}
+                Ok(Ok(position)) => {
+                    let copy = Box::new(PartitionCopy::new(&position));
                     self.stage = Stage::Open { copy, has_failed_write: Arc::default() };
                     self.update(context, now, |_| {});
                 }
-                Some(failed) => {
+                failed => {
                     destination.report_write(failed.ok().and_then(Result::err).as_ref());
                     (self.stage, self.retry_at) =
                         (Stage::Closed, now + self.backoff.after_failure());
@@ -128,7 +120,10 @@ impl Slot {
         let Stage::Open { copy, .. } = &mut self.stage else { return };
         let destination = &self.route.destination;
         copy.set_delete_retention_ms(destination.delete_retention_ms());
+        let had_failed = copy.progress().failure.is_some();
         change(copy);
+        debug_assert!(!had_failed || copy.need() == Need::Nothing, "a failure is final");
+        copy.check_invariants();
         let source_leader_epoch =
             copy.progress().source_high_watermark.and(Some(self.route.source_leader_epoch));
         destination.report(Progress { source_leader_epoch, ..copy.progress().clone() }, now);
@@ -162,6 +157,7 @@ impl Slot {
         }
         let mut step = Step::default();
         self.update(context, exchange.received_at, |copy| {
+            debug_assert!(matches!(copy.need(), Need::Records(_)), "no records were requested");
             copy.on_fetch_sent(exchange.sent_ms);
             if exchange.is_large {
                 copy.on_large_response();

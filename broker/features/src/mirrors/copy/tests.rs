@@ -80,6 +80,7 @@ impl Leader {
     }
 
     fn apply(&mut self, step: Step) {
+        self.copy.check_invariants();
         for write in step.writes {
             assert_eq!(write.base_offset, self.position.log_end_offset);
             self.position.status =

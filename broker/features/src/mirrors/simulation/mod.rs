@@ -1,20 +1,21 @@
 //! Simulates a mirror: the real controller and copiers, on real partitions under faults.
 //!
 //! [`source`] models a Kafka cluster with transactions, retention, elections and a topic that may be
-//! truncated or re-created. [`target`] models this cluster's metadata and coordinators. [`tasks`]
-//! stands in for the drivers, and [`oracle`] checks invariants M1 to M5. Every run ends with a
-//! promotion or a failover, after which the source receives more records.
+//! truncated or re-created. [`target`] models this cluster's metadata and coordinators. [`copier`]
+//! and [`controller`] run the product's code, and [`oracle`] checks invariants M1 to M5. Every run
+//! ends with a promotion or a failover, after which the source receives more records.
 
+mod connection;
+mod controller;
+mod copier;
 mod oracle;
 mod source;
 mod target;
-mod tasks;
 mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -24,17 +25,21 @@ use highwater_proto::v1::Acks;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use tokio::sync::oneshot;
 
+use self::copier::CopierProcess;
 use self::oracle::{CLIENT_VALUE, Invariant, Oracle};
 use self::source::{SourceModel, encode};
 use self::target::TargetModel;
-use super::copy::Progress;
+use super::copy::PartitionCopy;
 use super::target::partition_report;
 use crate::cluster::{GroupId, MIRRORS_LEVEL, MirrorStop, NodeId};
 use crate::coordinator::simulation::{Checks, take_batches};
 use crate::env::Clock;
 use crate::replica::simulation::{Cluster, Feature, Phase, poll_now};
-use crate::replica::{Conditions, MaySync, PartitionSettings};
+use crate::replica::{
+    Conditions, MaySync, MirrorPosition, MirrorStatus, PartitionHandle, PartitionSettings,
+};
 
 /// The number of partitions that the source eventually has.
 const PARTITIONS: usize = 4;
@@ -46,7 +51,7 @@ const WIND_DOWN_MS: i64 = 1_500;
 enum Bug {
     /// Copiers ignore the list of aborted transactions.
     AbortedCopied,
-    /// Copiers append as a restore does, so that only the metadata keeps clients out.
+    /// Leaders also copy as a restore does, so that only the metadata keeps clients out.
     UnfencedAppends,
     /// Leaders report what they have seen at the source as copied.
     FetchedCountsAsDurable,
@@ -65,7 +70,8 @@ struct World {
     source: SourceModel,
     target: TargetModel,
     oracle: Oracle,
-    progress: BTreeMap<(NodeId, GroupId), Progress>,
+    /// Each sleep ends when its sender is dropped, at this time.
+    sleeps: BTreeMap<i64, Vec<oneshot::Sender<()>>>,
     is_promoting: bool,
     /// What has happened in this slice.
     events: Vec<&'static str>,
@@ -77,9 +83,23 @@ impl World {
     fn fault_chance(&mut self, per_thousand: u32) -> bool {
         self.is_faulty && self.random.random_ratio(per_thousand, 1_000)
     }
+
+    /// Implements [`Bug::UnfencedAppends`] for the source's next batch.
+    fn copy_unfenced(&self, leader: &PartitionHandle) {
+        let Some((id, index)) = self.target.origin(leader.group()) else { return };
+        let end = leader.log_end_offset();
+        let fetched = self.source.log(id, index).and_then(|log| log.fetch(end, 1));
+        let status = Some(MirrorStatus::default());
+        let position = MirrorPosition { leader_epoch: 0, log_end_offset: end, status };
+        for write in PartitionCopy::new(&position).on_fetched(fetched, self.now_ms).writes {
+            if let Some((batch, header)) = write.batch {
+                drop(leader.append_at(batch, &header, write.base_offset));
+            }
+        }
+    }
 }
 
-/// The tasks' access to the world. It implements the controller's traits.
+/// The tasks' access to the world. It implements the traits for both clusters.
 #[derive(Clone)]
 struct Handle(Arc<Mutex<World>>);
 
@@ -88,14 +108,19 @@ impl Handle {
         self.0.lock()
     }
 
+    fn advance_to(&self, now_ms: i64) {
+        let mut world = self.lock();
+        world.now_ms = now_ms;
+        world.sleeps.retain(|until_ms, _| *until_ms > now_ms);
+    }
+
     async fn sleep(&self, ms: i64) {
-        let until_ms = self.wall_ms() + ms;
-        let elapsed = std::future::poll_fn(|context| {
-            // Every task is polled in every slice, but a stream polls only futures that woke it.
-            context.waker().wake_by_ref();
-            if self.wall_ms() >= until_ms { Poll::Ready(()) } else { Poll::Pending }
-        });
-        elapsed.await;
+        if ms > 0 {
+            let (sender, elapsed) = oneshot::channel();
+            let until_ms = self.wall_ms() + ms;
+            self.lock().sleeps.entry(until_ms).or_default().push(sender);
+            _ = elapsed.await;
+        }
     }
 
     /// Waits for a message to cross the network, and returns whether it arrives.
@@ -126,14 +151,7 @@ impl Clock for Handle {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Role {
-    Copier,
-    /// The leaders of the first partition, including deposed ones, stand in for metadata leaders.
-    Controller,
-}
-
-struct Task {
+struct ControllerTask {
     /// The process and the leader epoch with which the task ends.
     tenure: (Option<u64>, u64),
     future: LocalBoxFuture<'static, ()>,
@@ -143,7 +161,8 @@ struct Task {
 struct Simulation {
     world: Handle,
     raft_groups: Vec<GroupId>,
-    tasks: BTreeMap<(NodeId, GroupId, Role), Task>,
+    copiers: BTreeMap<NodeId, CopierProcess>,
+    controllers: BTreeMap<NodeId, ControllerTask>,
     switch_at_ms: i64,
     is_failover: bool,
 }
@@ -160,16 +179,17 @@ impl Simulation {
             source: SourceModel::new(),
             target: TargetModel::new(),
             oracle: Oracle::new(checks),
-            progress: BTreeMap::new(),
+            sleeps: BTreeMap::new(),
             is_promoting: false,
             events: Vec::new(),
             obstacle: String::new(),
         };
-        let (raft_groups, tasks, switch_at_ms, is_failover) = Default::default();
+        let (raft_groups, copiers, controllers, switch_at_ms, is_failover) = Default::default();
         Self {
             world: Handle(Arc::new(Mutex::new(world))),
             raft_groups,
-            tasks,
+            copiers,
+            controllers,
             switch_at_ms,
             is_failover,
         }
@@ -185,7 +205,6 @@ impl Simulation {
 
     /// Chooses the leaders that requests reach in this slice.
     fn route(&self, cluster: &mut Cluster<'_>) {
-        let mut world = self.world.lock();
         for &raft_group in &self.raft_groups {
             let Some(node) = cluster.route(raft_group).filter(|it| cluster.is_running(*it)) else {
                 continue;
@@ -196,8 +215,13 @@ impl Simulation {
             };
             let committed = leader.log_start_offset()..leader.high_watermark();
             let status = cluster.core(node, raft_group).mirror_position().status;
-            let progress = world.progress.get(&(node, raft_group)).cloned().unwrap_or_default();
-            let mut report = partition_report(committed, status, progress);
+            let process = self.copiers.get(&node);
+            let progress = process.and_then(|process| process.copier.progress(raft_group));
+            let mut world = self.world.lock();
+            if committed.start > 0 {
+                world.check_trim(raft_group, committed.start);
+            }
+            let mut report = partition_report(committed, status, progress.unwrap_or_default());
             if world.bug == Some(Bug::FetchedCountsAsDurable) {
                 report.end_offset = report.source_end_offset.unwrap_or(0);
             }
@@ -227,6 +251,9 @@ impl Simulation {
             && (world.oracle.end_of(raft_group) > 0 || !world.target.local.is_active())
             && let Some((leader, _)) = world.target.leaders.get(&raft_group)
         {
+            if world.bug == Some(Bug::UnfencedAppends) {
+                world.copy_unfenced(leader);
+            }
             let batch = encode(&[CLIENT_VALUE], false);
             let header = BatchHeader::read(&batch).expect("the batch is valid");
             let conditions = Conditions::default();
@@ -234,30 +261,28 @@ impl Simulation {
         }
     }
 
-    /// Copiers ignore the metadata too, and continue until the log rejects them.
-    fn run_task(&mut self, cluster: &mut Cluster<'_>, key: (NodeId, GroupId, Role)) {
-        let (node, raft_group, role) = key;
-        let leader = cluster.partition(node, raft_group).filter(|it| it.is_leader());
-        let tenure = leader.as_ref().map(|it| (cluster.process(node), it.leader_epoch()));
-        if self.tasks.get(&key).is_some_and(|task| Some(task.tenure) != tenure) {
-            self.tasks.remove(&key);
-            self.world.lock().progress.remove(&(node, raft_group));
+    fn run_copier(&mut self, cluster: &mut Cluster<'_>, node: NodeId) {
+        if let Some(id) = cluster.process(node)
+            && cluster.is_running(node)
+        {
+            let start = || CopierProcess::start(&self.world, node, id, cluster.now());
+            self.copiers.entry(node).or_insert_with(start).step(cluster);
         }
-        let (Some(leader), Some(tenure), true) = (leader, tenure, cluster.is_running(node)) else {
-            return;
-        };
-        let task = self.tasks.entry(key).or_insert_with(|| {
-            let world = self.world.clone();
-            let position = cluster.core(node, raft_group).mirror_position();
-            let future = match role {
-                Role::Copier => tasks::copy(world, node, leader, position).boxed_local(),
-                Role::Controller => tasks::control(world).boxed_local(),
-            };
-            Task { tenure, future }
+    }
+
+    /// The leaders of the first partition, including deposed ones, stand in for metadata leaders.
+    fn run_controller(&mut self, cluster: &Cluster<'_>, node: NodeId) {
+        let leader = cluster.partition(node, self.raft_groups[0]).filter(|it| it.is_leader());
+        let tenure = leader.map(|leader| (cluster.process(node), leader.leader_epoch()));
+        if self.controllers.get(&node).is_some_and(|task| Some(task.tenure) != tenure) {
+            self.controllers.remove(&node);
+        }
+        let Some(tenure) = tenure.filter(|_| cluster.is_running(node)) else { return };
+        let task = self.controllers.entry(node).or_insert_with(|| {
+            let future = controller::control(self.world.clone()).boxed_local();
+            ControllerTask { tenure, future }
         });
-        if poll_now(&mut task.future).is_some() {
-            self.tasks.remove(&key);
-        }
+        poll_now(&mut task.future);
     }
 }
 
@@ -288,11 +313,13 @@ impl Feature for Simulation {
     fn step(&mut self, cluster: &mut Cluster<'_>) {
         self.follow_commits(cluster);
         if cluster.phase() == Phase::Draining {
-            self.tasks.clear();
+            self.copiers.clear();
+            self.controllers.clear();
             return;
         }
         let now_ms = i64::try_from(cluster.now().as_millis()).expect("a run is short");
-        self.world.lock().now_ms = now_ms;
+        self.copiers.retain(|node, process| cluster.process(*node) == Some(process.id));
+        self.world.advance_to(now_ms);
         if cluster.phase() == Phase::Healed {
             self.world.lock().is_faulty = false;
             self.switch_at_ms = self.switch_at_ms.min(now_ms);
@@ -301,11 +328,9 @@ impl Feature for Simulation {
         self.run_clients();
         let mut boundaries = Vec::new();
         for node in cluster.nodes() {
-            for index in 0..PARTITIONS {
-                self.run_task(cluster, (node, self.raft_groups[index], Role::Copier));
-            }
+            self.run_copier(cluster, node);
             let earlier_events = self.world.lock().events.len();
-            self.run_task(cluster, (node, self.raft_groups[0], Role::Controller));
+            self.run_controller(cluster, node);
             if self.world.lock().events.len() > earlier_events {
                 boundaries.push(node);
             }

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use highwater_proto::batch::{self, BatchBuilder, Compression, MarkerBatch};
 use rand::Rng;
 
+use super::connection::Connection;
 use super::{Bug, Handle, World};
 use crate::mirrors::source::{
     BrokerId, FetchConnection, Fetched, GroupOffset, LogBound, SourceCall, SourceCluster,
@@ -43,7 +44,7 @@ pub(super) fn encode(values: &[u64], is_transactional: bool) -> Bytes {
 pub(super) struct Log {
     pub(super) start: u64,
     end: u64,
-    pub(super) epoch: i32,
+    epoch: i32,
     /// The epoch and the bytes of each batch, by the offset after it.
     batches: BTreeMap<u64, (i32, Bytes)>,
     /// Each committed record's value and commit time, including records below `start`.
@@ -61,6 +62,11 @@ impl Log {
             LogBound::Stable => self.open.first().map_or(self.end, |(offset, _)| *offset),
             LogBound::HighWatermark => self.end,
         }
+    }
+
+    /// Every second election moves the leadership to the other of two brokers.
+    pub(super) fn leader(&self) -> SourceLeader {
+        SourceLeader { broker: self.epoch / 2 % 2, epoch: self.epoch }
     }
 
     fn push(&mut self, batch: &[u8], offsets: u64) {
@@ -173,7 +179,7 @@ impl SourceModel {
         log.push(&encode(&values, is_transactional), 2);
     }
 
-    fn topic(&self, name: &str) -> SourceResult<&Topic> {
+    pub(super) fn topic(&self, name: &str) -> SourceResult<&Topic> {
         self.topics.get(name).ok_or_else(unknown_topic)
     }
 
@@ -281,11 +287,10 @@ impl SourceCluster for Handle {
     fn metadata<'a>(&'a self, topics: Option<&'a [String]>) -> SourceCall<'a, SourceMetadata> {
         self.read_source(move |source| {
             let all: Vec<String> = source.topics.keys().map(|name| (*name).to_owned()).collect();
-            let leader = |log: &Log| Some(SourceLeader { broker: 1, epoch: log.epoch });
             let describe = |topic: &Topic| SourceTopic {
                 id: topic.id,
                 is_internal: false,
-                leaders: topic.logs.iter().map(leader).collect(),
+                leaders: topic.logs.iter().map(|log| Some(log.leader())).collect(),
             };
             let names = topics.unwrap_or(&all).iter();
             let topics =
@@ -349,7 +354,8 @@ impl SourceCluster for Handle {
         self.committed_offsets(groups, false)
     }
 
-    fn connect(&self, _broker: BrokerId) -> SourceCall<'_, Box<dyn FetchConnection>> {
-        unreachable!("a controller fetches no records")
+    fn connect(&self, broker: BrokerId) -> SourceCall<'_, Box<dyn FetchConnection>> {
+        let connection: Box<dyn FetchConnection> = Box::new(Connection::new(self.clone(), broker));
+        self.read_source(move |_| connection)
     }
 }

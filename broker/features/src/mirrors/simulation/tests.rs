@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::oracle::Invariant;
 use super::source::INPUT;
 use super::{Bug, Handle, Simulation};
+use crate::env::Clock;
 use crate::mirrors::{Controller, Promotion, Verdict};
 use crate::replica::simulation::{Runs, Workload, poll_now};
 
@@ -13,6 +14,9 @@ use crate::replica::simulation::{Runs, Workload, poll_now};
 /// minimum of 1 must occur at all.
 const EXPECTED: &[(&str, u64)] = &[
     ("batches copied", 1_000),
+    ("epochs checked", 100),
+    ("fetches on a stale route", 100),
+    ("fetches out of range", 1),
     ("offsets stored", 30),
     ("offsets delayed", 1),
     ("controllers started", 50),
@@ -48,7 +52,7 @@ fn run_controller(scenario: impl AsyncFnOnce(&Handle, &mut Controller)) {
         scenario(&world, &mut controller).await;
     });
     while poll_now(&mut running).is_none() {
-        world.lock().now_ms += 1;
+        world.advance_to(world.wall_ms() + 1);
     }
 }
 

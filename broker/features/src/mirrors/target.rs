@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use highwater_proto::internal::mirror_partition_call::Change;
@@ -123,30 +122,31 @@ pub enum MetadataChange {
 }
 
 /// The cluster that holds one mirror's copy. A call that fails may still take effect later.
-#[async_trait]
+// Not `async_trait`: with its lifetime bounds, rustc cannot cache the proof that the server's
+// futures are `Send` (rust-lang/rust#87012).
 pub trait Target: Send + Sync {
     /// Returns the metadata, including every change that [`Self::change`] has confirmed.
     fn local(&self) -> LocalMirror;
 
-    async fn change(&self, change: MetadataChange) -> TargetResult<()>;
+    fn change(&self, change: MetadataChange) -> BoxFuture<'_, TargetResult<()>>;
 
     /// Returns round numbers above all that were reserved before.
-    async fn reserve_rounds(&self) -> TargetResult<Range<u64>>;
+    fn reserve_rounds(&self) -> BoxFuture<'_, TargetResult<Range<u64>>>;
 
     /// Calls the partitions' leaders. A partition whose call failed has no report.
-    async fn call_partitions(&self, calls: Vec<MirrorPartitionCall>) -> Reports;
+    fn call_partitions(&self, calls: Vec<MirrorPartitionCall>) -> BoxFuture<'_, Reports>;
 
     /// Returns the number of partitions in which the group keeps its local position.
-    async fn store_offsets(&self, offsets: MirroredOffsets) -> TargetResult<u64>;
+    fn store_offsets(&self, offsets: MirroredOffsets) -> BoxFuture<'_, TargetResult<u64>>;
 
     /// Moves the queue through which the share group `group` reads a topic, or creates it.
-    async fn store_floors(
-        &self,
-        group: &str,
-        topic: &TopicView,
-        floors: &BTreeMap<u32, u64>,
-    ) -> TargetResult<()>;
+    fn store_floors<'a>(
+        &'a self,
+        group: &'a str,
+        topic: &'a TopicView,
+        floors: &'a BTreeMap<u32, u64>,
+    ) -> BoxFuture<'a, TargetResult<()>>;
 
     /// Copies the source's schemas. A problem without a name means that the attempt itself failed.
-    async fn import_schemas(&self) -> Vec<MirrorProblem>;
+    fn import_schemas(&self) -> BoxFuture<'_, Vec<MirrorProblem>>;
 }

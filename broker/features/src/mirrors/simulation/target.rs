@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use futures::future::{Either, select};
 use highwater_proto::internal::mirror_partition_call::Change;
 use highwater_proto::internal::{MirrorPartitionCall, MirrorPartitionReport, MirroredOffsets};
@@ -214,58 +214,65 @@ impl Handle {
     }
 }
 
-#[async_trait]
 impl Target for Handle {
     fn local(&self) -> LocalMirror {
         self.lock().target.local.clone()
     }
 
-    async fn change(&self, change: MetadataChange) -> TargetResult<()> {
-        self.request(|world| world.change(change)).await
+    fn change(&self, change: MetadataChange) -> BoxFuture<'_, TargetResult<()>> {
+        Box::pin(async move { self.request(|world| world.change(change)).await })
     }
 
-    async fn reserve_rounds(&self) -> TargetResult<Range<u64>> {
-        let reserved = self.request(|world| {
-            world.target.last_block += 1;
-            Ok(world.target.last_block * ROUNDS_PER_BLOCK)
-        });
-        reserved.await.map(|first| first..first + ROUNDS_PER_BLOCK)
+    fn reserve_rounds(&self) -> BoxFuture<'_, TargetResult<Range<u64>>> {
+        Box::pin(async move {
+            let reserved = self.request(|world| {
+                world.target.last_block += 1;
+                Ok(world.target.last_block * ROUNDS_PER_BLOCK)
+            });
+            reserved.await.map(|first| first..first + ROUNDS_PER_BLOCK)
+        })
     }
 
-    async fn call_partitions(&self, calls: Vec<MirrorPartitionCall>) -> Reports {
-        let mut pending = Vec::new();
-        for call in calls {
-            let timeout = self.sleep(PARTITION_TIMEOUT_MS).boxed();
-            let first = select(self.call_partition(call).boxed(), timeout);
-            pending.push(
-                first.map(|it| if let Either::Left((it, _)) = it { it } else { None }).boxed(),
-            );
-        }
-        concurrently(pending).await.into_iter().flatten().collect()
-    }
-
-    async fn store_offsets(&self, offsets: MirroredOffsets) -> TargetResult<u64> {
-        let stored = self.request(|world| {
-            if !world.fault_chance(100) {
-                return world.store_offsets(offsets);
+    fn call_partitions(&self, calls: Vec<MirrorPartitionCall>) -> BoxFuture<'_, Reports> {
+        Box::pin(async move {
+            let mut pending = Vec::new();
+            for call in calls {
+                let timeout = self.sleep(PARTITION_TIMEOUT_MS).boxed();
+                let first = select(self.call_partition(call).boxed(), timeout);
+                pending.push(
+                    first.map(|it| if let Either::Left((it, _)) = it { it } else { None }).boxed(),
+                );
             }
-            world.target.delayed.push(offsets);
-            Err(error(true, "no response"))
-        });
-        stored.await
+            concurrently(pending).await.into_iter().flatten().collect()
+        })
     }
 
-    async fn store_floors(
-        &self,
-        _group: &str,
-        topic: &TopicView,
-        floors: &BTreeMap<u32, u64>,
-    ) -> TargetResult<()> {
-        self.lock().check_within_copy(topic.partitions[0].group, floors[&0]);
-        Ok(())
+    fn store_offsets(&self, offsets: MirroredOffsets) -> BoxFuture<'_, TargetResult<u64>> {
+        Box::pin(async move {
+            let stored = self.request(|world| {
+                if !world.fault_chance(100) {
+                    return world.store_offsets(offsets);
+                }
+                world.target.delayed.push(offsets);
+                Err(error(true, "no response"))
+            });
+            stored.await
+        })
     }
 
-    async fn import_schemas(&self) -> Vec<MirrorProblem> {
-        unreachable!("this mirror copies no schemas")
+    fn store_floors<'a>(
+        &'a self,
+        _group: &'a str,
+        topic: &'a TopicView,
+        floors: &'a BTreeMap<u32, u64>,
+    ) -> BoxFuture<'a, TargetResult<()>> {
+        Box::pin(async move {
+            self.lock().check_within_copy(topic.partitions[0].group, floors[&0]);
+            Ok(())
+        })
+    }
+
+    fn import_schemas(&self) -> BoxFuture<'_, Vec<MirrorProblem>> {
+        Box::pin(async move { unreachable!("this mirror copies no schemas") })
     }
 }

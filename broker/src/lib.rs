@@ -49,8 +49,9 @@ pub mod cluster {
 
     /// Topic configuration: every key with its default, bounds and description.
     pub mod topic_config {
+        pub use highwater_broker_core::cluster::released::{check, check_change, check_names};
         pub use highwater_broker_core::cluster::topic_config::{
-            TOPIC_KEYS, TopicConfig, TopicKey, check, check_change, check_names, complete,
+            TOPIC_KEYS, TopicConfig, TopicKey, complete,
         };
     }
 }

@@ -272,6 +272,16 @@ pub enum BrokerError {
         /// The limit, with its unit.
         limit: String,
     },
+    /// The broker's own form of [`Self::Overloaded`] for a limit on what the cluster holds.
+    /// Released functions never return it.
+    #[doc(hidden)]
+    #[error("overloaded: {} is at its limit of {limit}", .kind.description())]
+    Capacity {
+        /// The limit that was reached.
+        kind: CapacityLimit,
+        /// Its value, with its unit.
+        limit: String,
+    },
     /// The disk is full: nothing was written. Reads still work.
     #[error(
         "no space left for partition data; free some space or lower retention; reads still work"
@@ -304,6 +314,18 @@ pub enum BrokerError {
     /// A field of the request has a value that is not allowed.
     #[error("{field}: {why}")]
     InvalidArgument {
+        /// The field, as the client wrote it.
+        field: String,
+        /// The problem and how to fix it.
+        why: String,
+    },
+    /// The broker's own form of [`Self::InvalidArgument`] for an argument with a specific Kafka
+    /// error code. Released functions never return it.
+    #[doc(hidden)]
+    #[error("{field}: {why}")]
+    Argument {
+        /// What was rejected.
+        kind: Argument,
         /// The field, as the client wrote it.
         field: String,
         /// The problem and how to fix it.
@@ -346,6 +368,18 @@ impl BrokerError {
         Self::MemberFenced { cause: "REASSIGNED", why }
     }
 
+    /// Whether the reason is `INVALID_ARGUMENT`, with or without an [`Argument`].
+    #[doc(hidden)]
+    pub fn is_invalid_argument(&self) -> bool {
+        matches!(self, Self::InvalidArgument { .. } | Self::Argument { .. })
+    }
+
+    /// Whether a limit on load or a [`CapacityLimit`] was reached.
+    #[doc(hidden)]
+    pub fn is_at_limit(&self) -> bool {
+        matches!(self, Self::Overloaded { .. } | Self::Capacity { .. })
+    }
+
     /// The machine-readable reason, part of the wire contract.
     pub fn reason(&self) -> &'static str {
         match self {
@@ -379,13 +413,13 @@ impl BrokerError {
             Self::Busy { .. } => "BUSY",
             Self::ResponderLost { .. } => "RESPONDER_LOST",
             Self::NoAnswer { .. } => "DEADLINE_EXCEEDED",
-            Self::Overloaded { .. } => "OVERLOADED",
+            Self::Overloaded { .. } | Self::Capacity { .. } => "OVERLOADED",
             Self::DiskFull => "DISK_FULL",
             Self::Quarantined { .. } => "QUARANTINED",
             Self::NotReady { .. } => "NOT_READY",
             Self::Timeout { .. } => "TIMEOUT",
             Self::TopicExists { .. } => "TOPIC_EXISTS",
-            Self::InvalidArgument { .. } => "INVALID_ARGUMENT",
+            Self::InvalidArgument { .. } | Self::Argument { .. } => "INVALID_ARGUMENT",
             Self::Unimplemented { .. } => "UNIMPLEMENTED",
             Self::NotAuthenticated { .. } => "NOT_AUTHENTICATED",
             Self::NotAllowed { .. } => "NOT_ALLOWED",
@@ -408,6 +442,7 @@ impl BrokerError {
                 | Self::ResponderLost { .. }
                 | Self::NoAnswer { .. }
                 | Self::Overloaded { .. }
+                | Self::Capacity { .. }
                 | Self::DiskFull
                 | Self::RemoteUnavailable { .. }
                 | Self::NotCached { .. }

@@ -10,6 +10,7 @@
 )]
 
 pub mod access;
+pub mod backoff;
 pub mod budget;
 pub mod cluster;
 pub mod env;
@@ -18,6 +19,7 @@ pub mod fingerprint;
 mod ids;
 pub mod internal_topics;
 mod locks;
+pub mod log_throttle;
 pub mod metrics;
 pub mod open_files;
 pub mod replica;

@@ -29,12 +29,10 @@ fn check_fit_within(partitions: u64, files_max: u64) -> Result<(), BrokerError> 
     if partitions < files_max {
         return Ok(());
     }
-    Err(BrokerError::InvalidArgument {
-        field: Argument::Partitions.name().into(),
-        why: format!(
-            "this node would have {partitions} partitions, each with an open file, but may open only {files_max} files: raise the limit (ulimit -Hn, LimitNOFILE=) or use fewer partitions"
-        ),
-    })
+    let why = format!(
+        "this node would have {partitions} partitions, each with an open file, but may open only {files_max} files: raise the limit (ulimit -Hn, LimitNOFILE=) or use fewer partitions"
+    );
+    Err(Argument::Partitions.error(why))
 }
 
 /// Logs a warning for each limit that is too low for this many partitions.

@@ -16,7 +16,8 @@ mod traces;
 mod web;
 
 use highwater_broker_core::{
-    access, budget, cluster, env, error, fingerprint, internal_topics, metrics, replica, time,
+    access, backoff, budget, cluster, env, error, fingerprint, internal_topics, log_throttle,
+    metrics, replica, time,
 };
 use highwater_broker_features::{
     groups, mirrors, queues, schedules, schemas, tiering, transactions,

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::DeleteTopic;
 use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{DeleteTopic, UpdateTopic};
 use parking_lot::Mutex;
 
 use crate::cluster::{METADATA_GROUP, Node, command};
 use crate::config::Config;
 use crate::env::{Clock, SystemClock};
+use crate::error::BrokerError;
 use crate::{Broker, BrokerOptions};
 
 #[derive(Debug, Default)]
@@ -52,6 +53,35 @@ async fn tombstone_expires_after_data_removal_and_minimum_age() {
     tokio::time::timeout(Duration::from_secs(60), expired).await.expect("the tombstone expires");
     let groups = node.raft_groups_on_disk().unwrap();
     assert_eq!(groups, [METADATA_GROUP], "the topic's data is removed");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_methods_return_released_error_variants() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(Config::in_process(dir.path())).await.unwrap();
+    broker.wait_ready().await;
+    let node = broker.node();
+    let topic = node.create_topic("orders", 2, 1, Default::default()).await.unwrap();
+    let set = [("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "9")];
+    let update = UpdateTopic {
+        name: topic.name.clone(),
+        id: topic.id.clone(),
+        set: set.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        ..Default::default()
+    };
+    let update = command(Command::UpdateTopic(update));
+    let outcome = node.propose_metadata_here(update.clone()).await.unwrap();
+    assert_eq!(outcome.reason, "INVALID_ARGUMENT");
+    for error in [
+        node.create_topic("a b", 1, 1, Default::default()).await.unwrap_err(),
+        node.add_partitions("orders", 1).await.unwrap_err(),
+        node.propose_metadata(update).await.unwrap_err(),
+    ] {
+        assert!(matches!(error, BrokerError::InvalidArgument { .. }), "{error:?}");
+    }
+    let error = node.add_partitions("orders", u32::MAX).await.unwrap_err();
+    assert!(matches!(error, BrokerError::Overloaded { .. }), "{error:?}");
     broker.stop().await;
 }
 

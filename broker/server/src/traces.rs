@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use crate::env::{Clock, random_seed};
-use crate::net::{Fetcher, LogThrottle, TlsFileError, wait_until_set};
+use crate::log_throttle::LogThrottle;
+use crate::net::{Fetcher, TlsFileError, wait_until_set};
 use export::Exporter;
 
 /// The W3C Trace Context header, which identifies the trace that a call belongs to.

@@ -266,6 +266,16 @@ fn broker_layers(file: &File) -> Vec<String> {
             copies.contains(&true) && !may_copy,
             "this copies all topics and leaders; use the shared view",
         );
+        let drops_kind = [
+            "node.create_topic(",
+            "node.add_partitions(",
+            ".propose_metadata(command",
+            ".propose_metadata_here(",
+        ];
+        forbid(
+            drops_kind.iter().any(|call| code(line).contains(call)) && path != "node_tests.rs",
+            "this drops the kind of its errors; call what cluster/released.rs calls",
+        );
         let is_unescaped = is_http && has_word(code(line), "PreEscaped");
         forbid(is_unescaped, "use a template, which escapes user input");
         let raft = names("raft") || names("protobuf");
@@ -439,6 +449,7 @@ mod each_rule_detects_a_violation {
             ("broker/server/src/service/fetch.rs", "use tonic::Status;"),
             ("broker/server/src/web/api.rs", "use crate::cluster::Node;"),
             ("broker/server/src/kafka/fetch.rs", "let view = self.service.node.view();"),
+            ("broker/features/src/queues/mod.rs", "node.create_topic(name, 1, 1, config)"),
             ("broker/server/src/web/console/page.rs", "let name = PreEscaped(topic);"),
         ];
         for (path, text) in broken {

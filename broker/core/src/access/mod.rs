@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 pub(crate) use store::Revoked;
 pub use store::{
-    Access, CLIENT_ID_BYTES_MAX, ClientScope, DEFAULT_QUOTA_NAME, MISSING_CREDENTIAL, QuotaScope,
-    Quotas, authorization, filter_matches,
+    Access, CLIENT_ID_BYTES_MAX, ClientScope, DEFAULT_QUOTA_NAME, QuotaScope, Quotas,
+    authorization, filter_matches,
 };
 
 const USER_PREFIX: &str = "User:";

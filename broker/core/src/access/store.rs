@@ -12,7 +12,6 @@ mod users;
 use highwater_proto::internal::{AccessImage, ChangeAccess, SessionImage, UserImage};
 use highwater_proto::v1::{AuthState, ClientQuota};
 
-pub use self::edit::MISSING_CREDENTIAL;
 pub use self::filter::filter_matches;
 pub use self::quotas::{CLIENT_ID_BYTES_MAX, ClientScope, DEFAULT_QUOTA_NAME, QuotaScope, Quotas};
 pub(crate) use self::recheck::Revoked;

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{Node, NodeId, SharedView};
+use crate::backoff::Backoff;
 use crate::env::Clock;
 use crate::error::BrokerError;
 
@@ -29,9 +30,8 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time kept for the last attempt, so that the deadline does not make its outcome unknown.
 const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(250);
-/// The first and the longest backoff between attempts. A change of the view ends it early.
-const BACKOFF_MIN: Duration = Duration::from_millis(2);
-const BACKOFF_MAX: Duration = Duration::from_millis(100);
+/// The backoff between attempts. A change of the view ends it early.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
 
 /// Whether a request can be repeated. The text names its recipient in errors.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +40,8 @@ pub enum RetryMode {
     AtMostOnce,
     /// A read, or another request whose unnoticed success is harmless.
     Read(&'static str),
+    /// A read whose attempt can wait at the leader until the deadline.
+    LongPoll(&'static str),
     /// A write that takes effect once, however often it is sent.
     IdempotentWrite(&'static str),
 }
@@ -65,6 +67,12 @@ pub struct Deadline {
 }
 
 impl Deadline {
+    /// Returns a deadline at this monotonic time, which may be beyond [`REQUEST_TIMEOUT`].
+    pub fn at(clock: &dyn Clock, end: Duration) -> Self {
+        let started_at = clock.monotonic();
+        Self { started_at, limit: end.saturating_sub(started_at), has_caller_timeout: false }
+    }
+
     fn new(clock: &dyn Clock, caller_timeout: Option<Duration>) -> Self {
         let limit = caller_timeout.map_or(REQUEST_TIMEOUT, |it| REQUEST_TIMEOUT.min(it - it / 4));
         Self { started_at: clock.monotonic(), limit, has_caller_timeout: caller_timeout.is_some() }
@@ -82,7 +90,7 @@ pub struct Retries<'a> {
     stopped: &'a CancellationToken,
     mode: RetryMode,
     deadline: Deadline,
-    backoff: Duration,
+    backoff: Backoff,
     /// When the latest retry started.
     retried_at: Option<Duration>,
     may_have_written: bool,
@@ -127,11 +135,12 @@ impl Retries<'_> {
         let is_lost = matches!(error.reason(), "OUTCOME_UNKNOWN" | "NOT_COORDINATOR");
         let recipient = match (self.mode, error.reason()) {
             (_, "NOT_LEADER") => "the leader",
-            (RetryMode::Read(name) | RetryMode::IdempotentWrite(name), reason)
-                if is_lost || reason == "NOT_READY" =>
-            {
-                name
-            }
+            (
+                RetryMode::Read(name)
+                | RetryMode::LongPoll(name)
+                | RetryMode::IdempotentWrite(name),
+                reason,
+            ) if is_lost || reason == "NOT_READY" => name,
             // This error comes before the leader looks for an earlier attempt.
             (_, "DISK_FULL") if self.may_have_written => {
                 return Err(BrokerError::OutcomeUnknown { why: "the leader's disk is full" }.into());
@@ -140,7 +149,8 @@ impl Retries<'_> {
         };
         tracing::debug!(%error, "cannot reach {recipient}");
         self.may_have_written |= is_lost && matches!(self.mode, RetryMode::IdempotentWrite(_));
-        let is_late = self.deadline.remaining(self.clock) <= self.reserve(is_lost) + self.backoff;
+        let delay = self.backoff.next_delay();
+        let is_late = self.deadline.remaining(self.clock) <= self.reserve(is_lost) + delay;
         if is_late || self.stopped.is_cancelled() {
             return Err(if self.may_have_written {
                 response_lost().into()
@@ -151,15 +161,14 @@ impl Retries<'_> {
             });
         }
         let mut views = self.views.subscribe();
-        _ = tokio::time::timeout(self.backoff, views.changed()).await;
-        self.backoff = BACKOFF_MAX.min(self.backoff * 2);
+        _ = tokio::time::timeout(delay, views.changed()).await;
         self.retried_at = Some(self.clock.monotonic());
         Ok(())
     }
 
     /// Returns how long before the deadline the retries end.
     fn reserve(&self, is_lost: bool) -> Duration {
-        if self.may_have_written {
+        if self.may_have_written || matches!(self.mode, RetryMode::LongPoll(_)) {
             Duration::ZERO
         } else if self.deadline.has_caller_timeout || matches!(self.mode, RetryMode::AtMostOnce) {
             // This node may be cut off, so leave the client time to try another.
@@ -212,7 +221,7 @@ impl Node {
             stopped: &self.inner.cancel,
             mode,
             deadline: deadline.unwrap_or_else(|| self.deadline(None)),
-            backoff: BACKOFF_MIN,
+            backoff: BACKOFF,
             retried_at: None,
             may_have_written: false,
         }
@@ -294,6 +303,7 @@ mod tests {
         views: watch::Sender<Arc<SharedView>>,
         stopped: CancellationToken,
         caller_timeout: Option<Duration>,
+        end: Option<Duration>,
         applied: Cell<u32>,
     }
 
@@ -305,6 +315,7 @@ mod tests {
                 views: watch::Sender::new(Arc::default()),
                 stopped: CancellationToken::new(),
                 caller_timeout: None,
+                end: None,
                 applied: Cell::new(0),
             }
         }
@@ -334,8 +345,11 @@ mod tests {
                 views: &self.views,
                 stopped: &self.stopped,
                 mode,
-                deadline: Deadline::new(&self.clock, self.caller_timeout),
-                backoff: BACKOFF_MIN,
+                deadline: match self.end {
+                    Some(end) => Deadline::at(&self.clock, end),
+                    None => Deadline::new(&self.clock, self.caller_timeout),
+                },
+                backoff: BACKOFF,
                 retried_at: None,
                 may_have_written: false,
             };
@@ -406,8 +420,21 @@ mod tests {
             let fixture = Fixture { caller_timeout, ..Fixture::new() };
             fixture.run(mode, &[step]).await;
             let error = fixture.clock.monotonic().abs_diff(Duration::from_millis(expected_ms));
-            assert!(error <= BACKOFF_MAX, "{mode:?}, {step:?}: off by {error:?}");
+            assert!(error <= BACKOFF.delay_after(u32::MAX), "{mode:?}, {step:?}: off by {error:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn long_poll_is_repeated_until_its_own_deadline() {
+        let mode = RetryMode::LongPoll("the controller");
+        // The third attempt starts although less time is left than the second took.
+        let fixture = Fixture { end: Some(Duration::from_millis(2_500)), ..Fixture::new() };
+        assert_eq!(fixture.run(mode, &[SlowRejection, SlowRejection, Responds]).await, "OK");
+
+        let end = 3 * REQUEST_TIMEOUT;
+        let fixture = Fixture { end: Some(end), ..Fixture::new() };
+        assert_eq!(fixture.run(mode, &[NoLeader, Loading]).await, "NOT_READY");
+        assert!(end - fixture.clock.monotonic() <= BACKOFF.delay_after(u32::MAX));
     }
 
     #[tokio::test(start_paused = true)]

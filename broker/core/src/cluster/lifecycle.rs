@@ -437,7 +437,7 @@ impl Node {
     pub(super) async fn register(&self) {
         loop {
             let command = self.node_started_command();
-            match self.propose_metadata(command.clone()).await {
+            match self.propose_command(command.clone()).await {
                 Ok(_) => {
                     self.inner.membership.set_registered(true);
                     // Missing replicas may be created from now on.

@@ -301,10 +301,9 @@ impl Metadata {
         let changed = topic_config::changed(&topic.config, &update.set, &update.unset);
         // Two concurrent updates may each be valid, and still contradict each other.
         if self.feature_level >= CHECKED_COMMANDS_LEVEL
-            && let Err(BrokerError::InvalidArgument { field, why }) =
-                topic_config::check_combination(&changed)
+            && let Err(error) = topic_config::check_combination(&changed)
         {
-            return checks::invalid(&field, &why);
+            return outcome(Err(error));
         }
         if self.feature_level >= TIERING_LEVEL {
             if let Err(error) = self.tiering.check_change(topic, &changed) {
@@ -592,15 +591,23 @@ fn unknown_group(group: GroupId) -> MetadataOutcome {
 }
 
 /// Encodes a command's result. `commands::outcome_to_result` decodes it.
-fn outcome(result: Result<(), BrokerError>) -> MetadataOutcome {
+pub(super) fn outcome(result: Result<(), BrokerError>) -> MetadataOutcome {
     let Err(error) = result else { return MetadataOutcome::default() };
-    match (&error, CapacityLimit::from_error(&error)) {
-        (BrokerError::InvalidArgument { field, why }, _) => checks::invalid(field, why),
-        (BrokerError::Overloaded { limit, .. }, Some(CapacityLimit::Queues)) => {
+    match &error {
+        // A node that does not know the code reports an invalid `field`.
+        BrokerError::Argument { kind, field, why } => {
+            MetadataOutcome { field: field.clone(), ..rejected(kind.code(), why) }
+        }
+        BrokerError::InvalidArgument { field, why } => {
+            MetadataOutcome { field: field.clone(), ..rejected("INVALID_ARGUMENT", why) }
+        }
+        BrokerError::Capacity { kind: CapacityLimit::Queues, limit } => {
             rejected("TOO_MANY_QUEUES", limit)
         }
-        (BrokerError::Overloaded { limit, .. }, _) => rejected("TOO_MANY_TOPIC_QUEUES", limit),
-        (BrokerError::NotReady { why }, _) => rejected("NOT_READY", why),
+        BrokerError::Capacity { kind: CapacityLimit::TopicQueues, limit } => {
+            rejected("TOO_MANY_TOPIC_QUEUES", limit)
+        }
+        BrokerError::NotReady { why } => rejected("NOT_READY", why),
         _ => rejected(error.reason(), &error.to_string()),
     }
 }

@@ -5,6 +5,7 @@
 //! reaches peers through the traits in [`peer`].
 
 mod events;
+mod fan_out;
 pub mod forwarding;
 mod lifecycle;
 mod local_replicas;
@@ -21,6 +22,7 @@ mod proposals;
 mod reconcile;
 mod recovery;
 mod registry;
+pub mod released;
 mod remote_reads;
 mod saved_message;
 mod settings;
@@ -32,6 +34,7 @@ mod view;
 
 pub use crate::ids::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 pub use crate::replica::engine::WORKERS_MAX;
+pub use fan_out::{fan_out, group_by_node};
 pub use highwater_proto::internal::StopMirroredTopics as MirrorStop;
 pub use membership::bootstrap::FEATURE_LEVEL;
 pub use membership::rollback_timer::FINALIZE_AFTER_MS;

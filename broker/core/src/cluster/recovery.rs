@@ -252,7 +252,7 @@ impl Node {
                 0
             },
         };
-        self.propose_metadata(command(Command::ReassignPartition(reassign))).await?;
+        self.propose_command(command(Command::ReassignPartition(reassign))).await?;
         let metadata = self.metadata();
         let assigned = metadata
             .topics

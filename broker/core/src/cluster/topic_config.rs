@@ -369,7 +369,7 @@ fn normalize_words(value: &str) -> String {
 
 /// Returns the error for a key or its value.
 fn invalid(name: &str, why: String) -> BrokerError {
-    BrokerError::InvalidArgument { field: Argument::TopicConfig.with_value(excerpt(name)), why }
+    Argument::TopicConfig.error_for(excerpt(name), why)
 }
 
 fn find(name: &str) -> Option<&'static TopicKey> {

@@ -1,11 +1,10 @@
-//! The request fields for which Kafka has a specific error code.
-//!
-//! [`BrokerError::InvalidArgument`] carries its field as a string, which clients receive as the
-//! `field` metadata. This module is the only place that writes and parses those strings.
+//! The invalid arguments for which Kafka has a specific error code.
+
+use std::fmt::Display;
 
 use super::BrokerError;
 
-/// A request field whose rejection a protocol may report with a specific error code.
+/// What a [`BrokerError::Argument`] rejects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Argument {
     TopicName,
@@ -17,10 +16,14 @@ pub enum Argument {
     GroupType,
     /// The metadata stored with a committed offset.
     OffsetMetadata,
+    /// A SCRAM credential that does not exist.
+    MissingCredential,
+    /// A SCRAM credential that cannot be stored.
+    InvalidCredential,
 }
 
 impl Argument {
-    const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::TopicName,
         Self::TopicConfig,
         Self::Partitions,
@@ -28,9 +31,26 @@ impl Argument {
         Self::Group,
         Self::GroupType,
         Self::OffsetMetadata,
+        Self::MissingCredential,
+        Self::InvalidCredential,
     ];
 
-    /// The field's name on the wire. Released nodes send the same names, so they cannot change.
+    /// The identifier that nodes exchange. It cannot change.
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::TopicName => "INVALID_TOPIC_NAME",
+            Self::TopicConfig => "INVALID_CONFIG",
+            Self::Partitions => "INVALID_PARTITIONS",
+            Self::ReplicationFactor => "INVALID_REPLICATION_FACTOR",
+            Self::Group => "INVALID_GROUP",
+            Self::GroupType => "INVALID_GROUP_TYPE",
+            Self::OffsetMetadata => "INVALID_OFFSET_METADATA",
+            Self::MissingCredential => "MISSING_CREDENTIAL",
+            Self::InvalidCredential => "INVALID_CREDENTIAL",
+        }
+    }
+
+    /// The error's `field`. Nodes before 0.5.0 derive their Kafka error code from it.
     pub fn name(self) -> &'static str {
         match self {
             Self::TopicName => "topic name",
@@ -40,23 +60,46 @@ impl Argument {
             Self::Group => "group",
             Self::GroupType => "group type",
             Self::OffsetMetadata => "metadata",
+            Self::MissingCredential => "credential",
+            Self::InvalidCredential => "scram",
         }
     }
 
     /// The `field` of an error about one topic name or one config key.
-    pub fn with_value(self, value: impl std::fmt::Display) -> String {
+    pub fn with_value(self, value: impl Display) -> String {
         format!("{} '{value}'", self.name())
     }
 
-    /// Returns the field that `error` rejects, if it is one of these.
+    /// Returns an error of this kind.
+    pub fn error(self, why: impl Into<String>) -> BrokerError {
+        BrokerError::Argument { kind: self, field: self.name().to_owned(), why: why.into() }
+    }
+
+    /// Returns an error about one topic name or one config key.
+    pub fn error_for(self, value: impl Display, why: impl Into<String>) -> BrokerError {
+        BrokerError::Argument { kind: self, field: self.with_value(value), why: why.into() }
+    }
+
     pub fn from_error(error: &BrokerError) -> Option<Self> {
-        let BrokerError::InvalidArgument { field, .. } = error else { return None };
-        let name = field.split_once(" '").map_or(field.as_str(), |(name, _)| name);
-        Self::ALL.into_iter().find(|argument| match argument {
-            Self::TopicName | Self::TopicConfig => argument.name() == name,
-            // "group 'NAME'" reports the group's state, not an invalid name.
-            _ => argument.name() == field,
-        })
+        match error {
+            BrokerError::Argument { kind, .. } => Some(*kind),
+            _ => None,
+        }
+    }
+
+    pub fn from_code(code: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.code() == code)
+    }
+
+    /// Recognises a rejection by a metadata leader before 0.5.0, which sends no code. These are the
+    /// fields that those releases wrote, whatever [`Self::name`] returns today.
+    pub(crate) fn from_released_field(field: &str) -> Option<Self> {
+        match field.split_once(" '").map_or(field, |(name, _)| name) {
+            "topic name" => Some(Self::TopicName),
+            "config" => Some(Self::TopicConfig),
+            "credential" => Some(Self::MissingCredential),
+            _ => None,
+        }
     }
 }
 
@@ -64,28 +107,10 @@ impl Argument {
 mod tests {
     use super::*;
 
-    fn parse(field: &str) -> Option<Argument> {
-        Argument::from_error(&BrokerError::InvalidArgument {
-            field: field.to_owned(),
-            why: String::new(),
-        })
-    }
-
     #[test]
-    fn fields_round_trip() {
-        for argument in Argument::ALL {
-            assert_eq!(parse(argument.name()), Some(argument));
+    fn codes_are_distinct() {
+        for kind in Argument::ALL {
+            assert_eq!(Argument::from_code(kind.code()), Some(kind));
         }
-        for argument in [Argument::TopicName, Argument::TopicConfig] {
-            assert_eq!(parse(&argument.with_value("it 's")), Some(argument));
-        }
-    }
-
-    #[test]
-    fn fields_of_released_nodes_are_recognised() {
-        assert_eq!(parse("topic name 'a b'"), Some(Argument::TopicName));
-        assert_eq!(parse("config 'retention.ms'"), Some(Argument::TopicConfig));
-        assert_eq!(parse("replication_factor"), Some(Argument::ReplicationFactor));
-        assert_eq!(parse("group 'billing'"), None);
     }
 }

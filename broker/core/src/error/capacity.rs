@@ -19,18 +19,7 @@ pub enum CapacityLimit {
 }
 
 impl CapacityLimit {
-    const ALL: [Self; 8] = [
-        Self::Topics,
-        Self::Partitions,
-        Self::Groups,
-        Self::GroupBytes,
-        Self::StreamPartitions,
-        Self::Queues,
-        Self::TopicQueues,
-        Self::Schedules,
-    ];
-
-    fn description(self) -> &'static str {
+    pub(crate) fn description(self) -> &'static str {
         match self {
             Self::Topics => "number of topics (limits.topics)",
             Self::Partitions => "number of partitions (limits.partitions)",
@@ -45,13 +34,13 @@ impl CapacityLimit {
 
     /// The error for a request that would exceed this limit, whose value is `limit`.
     pub fn exceeded(self, limit: String) -> BrokerError {
-        BrokerError::Overloaded { what: self.description(), limit }
+        BrokerError::Capacity { kind: self, limit }
     }
 
-    /// Returns the limit that `error` reports, if any. The public error variant has no field for
-    /// the kind of limit, so the description identifies it.
     pub fn from_error(error: &BrokerError) -> Option<Self> {
-        let BrokerError::Overloaded { what, .. } = error else { return None };
-        Self::ALL.into_iter().find(|limit| limit.description() == *what)
+        match error {
+            BrokerError::Capacity { kind, .. } => Some(*kind),
+            _ => None,
+        }
     }
 }

@@ -217,7 +217,8 @@ impl<M: StateMachine> Coordinators<M> {
         let config = [("cleanup.policy", "compact"), ("segment.bytes", SEGMENT_BYTES)]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into();
-        match self.node.create_topic(name, partitions, replication_factor.min(nodes), config).await
+        let replicas = replication_factor.min(nodes);
+        match self.node.create_assigned_topic(name, partitions, replicas, Vec::new(), config).await
         {
             Ok(topic) => Ok(topic.partitions.len()),
             // A concurrent request created it.

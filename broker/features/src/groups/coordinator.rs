@@ -401,21 +401,26 @@ pub(super) fn truncate_client_id(client_id: &mut String) {
 }
 
 pub fn check_group_name(name: &str) -> Result<(), BrokerError> {
-    check_name(Argument::Group.name(), name)
+    name_problem(name).map_or(Ok(()), |why| Err(Argument::Group.error(why)))
 }
 
-/// Validates a group name or static id: short, and without control characters.
+/// Validates a static id or a rack by the rules of a group's name.
 pub(super) fn check_name(field: &str, name: &str) -> Result<(), BrokerError> {
-    let why = if name.is_empty() {
-        "must not be empty".to_owned()
-    } else if name.len() > NAME_BYTES_MAX {
-        format!("{} bytes exceeds the limit of {NAME_BYTES_MAX}", name.len())
-    } else if name.chars().any(char::is_control) {
-        "control characters are not allowed".to_owned()
-    } else {
-        return Ok(());
-    };
+    let Some(why) = name_problem(name) else { return Ok(()) };
     Err(BrokerError::InvalidArgument { field: field.to_owned(), why })
+}
+
+/// Returns why a name is invalid: it must be short, and without control characters.
+fn name_problem(name: &str) -> Option<String> {
+    if name.is_empty() {
+        Some("must not be empty".to_owned())
+    } else if name.len() > NAME_BYTES_MAX {
+        Some(format!("{} bytes exceeds the limit of {NAME_BYTES_MAX}", name.len()))
+    } else if name.chars().any(char::is_control) {
+        Some("control characters are not allowed".to_owned())
+    } else {
+        None
+    }
 }
 
 /// Checks the number of offsets in one request.

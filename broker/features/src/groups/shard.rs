@@ -280,7 +280,9 @@ impl Shard {
         match command {
             Command::Join { session, spec, is_rejoin, outbox, reply_to } => {
                 let joined = self.join(&session, spec, is_rejoin, outbox);
-                if let Err(error @ BrokerError::Overloaded { .. }) = &joined {
+                if let Err(error) = &joined
+                    && error.is_at_limit()
+                {
                     self.record_rejected_join(&session.group, error);
                 }
                 self.respond(reply_to, joined);

@@ -2,12 +2,12 @@
 //! participant, whose batches and markers all pass through its coordinator.
 
 use super::commands::{Command, KafkaCommitResult, MemberName, MemberOffset, VerifiedTransaction};
-use super::coordinator::{Groups, check_name, check_partition_count};
+use super::coordinator::{Groups, check_group_name, check_partition_count};
 use super::offsets::NewOffset;
 use super::options::OFFSETS_TOPIC;
 use crate::cluster::GroupId;
 use crate::coordinator::call;
-use crate::error::{Argument, BrokerError};
+use crate::error::BrokerError;
 use crate::replica::{Marker, OpenTransaction, PartitionHandle, ProducerEpoch};
 
 /// Asks for a transaction to be aborted, because the member whose offsets it holds has lost its
@@ -21,7 +21,7 @@ pub(crate) struct AbortRequest {
 impl Groups {
     /// Returns the Raft group of the partition that stores a consumer group's offsets.
     pub async fn offsets_partition(&self, group: &str) -> Result<GroupId, BrokerError> {
-        check_name(Argument::Group.name(), group)?;
+        check_group_name(group)?;
         let partition = self.coordinators().partition_for(group).await?;
         let placement =
             self.node().shared_view().placement(OFFSETS_TOPIC, partition).map(|it| it.group);
@@ -32,7 +32,7 @@ impl Groups {
 
     /// Returns the replica that stores a group's offsets, if this node coordinates the group.
     pub async fn offsets_replica(&self, group: &str) -> Result<PartitionHandle, BrokerError> {
-        check_name(Argument::Group.name(), group)?;
+        check_group_name(group)?;
         self.coordinators().leader_replica(self.coordinators().partition_for(group).await?)
     }
 

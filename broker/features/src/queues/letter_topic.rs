@@ -38,7 +38,7 @@ pub async fn create_dead_letter_topic(
     let replicas =
         source.partitions.first().and_then(|it| it.target_nodes().count().try_into().ok());
     let replicas = replicas.filter(|replicas| node.check_new_topic(name, 1, *replicas).is_ok());
-    match node.create_topic(name, 1, replicas.unwrap_or(0), config).await {
+    match node.create_assigned_topic(name, 1, replicas.unwrap_or(0), Vec::new(), config).await {
         Ok(_) | Err(BrokerError::TopicExists { .. }) => Ok(()),
         Err(error) => Err(prerequisite_failed(error)),
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater_proto::batch::{BatchBuilder, BatchLimits, Compression, sequence_add};
 
+use crate::backoff::Backoff;
 use crate::cluster::GroupId;
 use crate::replica::RELAY_EPOCH;
 
@@ -13,9 +14,8 @@ use crate::replica::RELAY_EPOCH;
 pub(crate) const INTENT_RECORDS_MAX: usize = 1_000;
 /// The maximum size of an intent's records, unless it has only one.
 pub(crate) const INTENT_BYTES_MAX: usize = 1 << 20;
-/// The first and the longest backoff between attempts.
-const BACKOFF_MIN: Duration = Duration::from_millis(5);
-const BACKOFF_MAX: Duration = Duration::from_millis(250);
+/// The backoff between attempts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
 /// An intent is reported once its attempts have failed for this long, which outlasts an election.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 
@@ -70,14 +70,14 @@ pub(crate) enum Progress<T> {
 struct Attempts {
     /// The monotonic time of the next attempt, or `None` while one is in flight.
     next_at: Option<Duration>,
-    backoff: Duration,
+    backoff: Backoff,
     /// When the first attempt failed, and how the last one did.
     failure: Option<(Duration, Outcome)>,
 }
 
 impl Default for Attempts {
     fn default() -> Self {
-        Self { next_at: Some(Duration::ZERO), backoff: BACKOFF_MIN, failure: None }
+        Self { next_at: Some(Duration::ZERO), backoff: BACKOFF, failure: None }
     }
 }
 
@@ -166,8 +166,7 @@ impl<T> Relay<T> {
         else {
             return Progress::Unchanged;
         };
-        attempts.next_at = Some(now + attempts.backoff);
-        attempts.backoff = BACKOFF_MAX.min(attempts.backoff * 2);
+        attempts.next_at = Some(now + attempts.backoff.next_delay());
         match outcome {
             Outcome::Committed => {
                 let records = u32::try_from(route.intent.len()).unwrap_or(u32::MAX);

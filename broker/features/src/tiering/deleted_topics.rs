@@ -10,7 +10,7 @@ use std::time::Duration;
 use highwater_remote::format::topic_directory;
 
 use super::directory::Directory;
-use super::{Shared, TieringError, backoff};
+use super::{BACKOFF, Shared, TieringError};
 
 /// The most unknown topic IDs in a report.
 const UNKNOWN_IDS_MAX: usize = 100;
@@ -26,7 +26,7 @@ pub(super) async fn run(shared: &Shared) {
     let (node, timing) = (&shared.node, shared.options.timing);
     let (mut list_at, mut failures) = (Duration::ZERO, 0_u32);
     loop {
-        tokio::time::sleep(timing.retention_check.max(backoff(failures))).await;
+        tokio::time::sleep(timing.retention_check.max(BACKOFF.delay_after(failures))).await;
         if node.metadata_leader() != node.id()
             || !node.is_caught_up()
             || shared.check_url().is_err()

@@ -12,13 +12,11 @@ use tokio::task::JoinHandle;
 
 use super::policy::{Mode, Policy};
 use super::uploader::{Host, Progress, Step, Uploader};
-use super::{Shared, TieringError, backoff};
+use super::{BACKOFF, Shared, TieringError};
 use crate::replica::{PartitionHandle, ReadySet, Watch};
 
 /// The least time between two checks of a partition that is being written to.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(250);
-/// The least time between a node's warnings, since an outage makes all partitions fail.
-const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A running uploader. Dropping it cancels the current step.
 pub(super) struct Driver {
@@ -89,7 +87,7 @@ async fn run(mut uploader: Uploader, handle: PartitionHandle, host: Arc<NodeHost
             host.record_failure(&uploader.progress, error);
             failures = failures.saturating_add(1);
             let jitter = host.shared.random.lock().random_range(0.5..1.0);
-            tokio::time::sleep(backoff(failures).mul_f64(jitter)).await;
+            tokio::time::sleep(BACKOFF.delay_after(failures).mul_f64(jitter)).await;
             continue;
         }
         failures = 0;
@@ -172,12 +170,9 @@ impl Shared {
 
     pub(super) fn report_failure(&self, error: &str) {
         self.metrics.tiering_failed();
-        let (now, mut next_warning_at) = (self.clock.monotonic(), self.next_warning_at.lock());
-        if now < *next_warning_at {
-            tracing::debug!(error, "tiered storage failed; will retry");
-        } else {
-            *next_warning_at = now + WARNING_INTERVAL;
-            tracing::warn!(error, "tiered storage failed; will retry");
+        match self.warnings.count("") {
+            Some(times) => tracing::warn!(error, times, "tiered storage failed; will retry"),
+            None => tracing::debug!(error, "tiered storage failed; will retry"),
         }
     }
 }

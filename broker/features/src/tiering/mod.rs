@@ -37,18 +37,22 @@ use self::driver::Driver;
 use self::policy::Policy;
 pub use self::status::CHECK_TIMEOUT;
 use self::uploader::Slots;
+use crate::backoff::Backoff;
 use crate::cluster::{GroupId, Node, SharedView};
 use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
+use crate::log_throttle::LogThrottle;
 use crate::metrics::Metrics;
 
 /// The least time between two searches for led partitions, since views can change in bursts.
 const RECONCILE_INTERVAL_MIN: Duration = Duration::from_millis(50);
-/// The first and the longest wait after a failure.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// The wait after consecutive failures.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
+const LIST_DELAY_MIN: Duration = Duration::from_millis(100);
 /// The longest that an orphan waits for the listing that finds it.
 const LIST_DELAY_MAX: Duration = Duration::from_secs(3_600);
+/// The least time between a node's warnings, since an outage makes all partitions fail.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A node's store, and how it is used.
 pub struct TieringOptions {
@@ -72,7 +76,7 @@ pub struct Timing {
 impl Timing {
     /// Returns the time between listings, which are slow and billed.
     fn list_delay(&self) -> Duration {
-        Duration::from_millis(self.delete_after_ms).clamp(BACKOFF_MIN, LIST_DELAY_MAX)
+        Duration::from_millis(self.delete_after_ms).clamp(LIST_DELAY_MIN, LIST_DELAY_MAX)
     }
 }
 
@@ -97,11 +101,6 @@ impl TieringError {
     }
 }
 
-/// Returns the wait after this many consecutive failures.
-fn backoff(failures: u32) -> Duration {
-    BACKOFF_MIN.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(BACKOFF_MAX)
-}
-
 /// Tiered storage on one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Tiering {
@@ -122,8 +121,7 @@ struct Shared {
     drivers: Mutex<BTreeMap<GroupId, Driver>>,
     /// Held while the URL is being recorded, so that only one driver proposes it.
     recording_url: tokio::sync::Mutex<()>,
-    /// The monotonic time before which failures are logged only at the debug level.
-    next_warning_at: Mutex<Duration>,
+    warnings: LogThrottle,
     findings: Mutex<Findings>,
 }
 
@@ -139,6 +137,7 @@ impl Tiering {
         let Some(options) = options else { return Self { node, shared: None } };
         let shared = Arc::new(Shared {
             node: node.clone(),
+            warnings: LogThrottle::with_interval(Arc::clone(&clock), WARNING_INTERVAL),
             clock,
             tasks,
             metrics,
@@ -147,7 +146,6 @@ impl Tiering {
             slots: Arc::default(),
             drivers: Mutex::default(),
             recording_url: tokio::sync::Mutex::default(),
-            next_warning_at: Mutex::default(),
             findings: Mutex::default(),
         });
         shared.tasks.spawn(Arc::clone(&shared).run());

@@ -1,13 +1,14 @@
 //! Delivers a transaction's marker to its partitions, with one request per node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
 
 use super::machine::MarkerOrder;
 use super::{Dependencies, wire};
-use crate::cluster::{GroupId, NodeId, SharedView};
+use crate::backoff::Backoff;
+use crate::cluster::{GroupId, NodeId, SharedView, fan_out};
 use crate::error::BrokerError;
 use crate::groups::OFFSETS_TOPIC;
 use crate::replica::{Marker, OpenTransaction, PartitionHandle, with_deferred_inputs};
@@ -15,9 +16,8 @@ use crate::replica::{Marker, OpenTransaction, PartitionHandle, with_deferred_inp
 /// How long to wait for one node. It may have stalled and lost its partitions; repeating a marker
 /// is harmless.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The first and the longest backoff between attempts.
-const BACKOFF_MIN: Duration = Duration::from_millis(5);
-const BACKOFF_MAX: Duration = Duration::from_millis(250);
+/// The backoff between attempts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
 
 /// Writes markers on behalf of a node.
 #[derive(Clone, Copy)]
@@ -28,30 +28,24 @@ impl MarkerWriter<'_> {
     /// up, because a missing marker blocks a partition's readers.
     pub(super) async fn deliver(self, order: &MarkerOrder) {
         let mut remaining: BTreeSet<GroupId> = order.participants.iter().copied().collect();
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         loop {
             let view = self.0.node.shared_view();
             if view.metadata_index >= order.metadata_index && self.0.node.is_caught_up() {
                 remaining.retain(|group| view.topics.locate(*group).is_some());
             }
-            let mut by_leader: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
-            for group in &remaining {
-                if let Some((leader, _)) = view.leaders.get(group) {
-                    by_leader.entry(*leader).or_default().push(*group);
-                }
-            }
-            let attempts = by_leader.into_iter().map(|(leader, participants)| {
+            let routed = remaining.iter().filter_map(|group| view.with_leader(*group));
+            let responses = fan_out(routed, |leader, participants| {
                 let attempt = self.write_on(&view, leader, order.marker, participants);
-                tokio::time::timeout(ATTEMPT_TIMEOUT, attempt)
+                async move { tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await.ok() }
             });
-            for written in join_all(attempts).await.into_iter().flatten().flatten() {
+            for written in responses.await.into_iter().flatten() {
                 remaining.remove(&written);
             }
             if remaining.is_empty() {
                 return;
             }
-            tokio::time::sleep(backoff).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

@@ -101,15 +101,12 @@ const ATTRIBUTE_CONTROL: i16 = 1 << 5;
 
 /// Returns the code for a request that reads, writes or changes topics.
 pub(super) fn code_for(error: &BrokerError) -> i16 {
-    match (error, Argument::from_error(error)) {
-        (BrokerError::InvalidBatch(error), _) => code_for_batch(error),
-        (BrokerError::Transaction { .. }, _) => code_for_transaction(error, false),
-        (_, Some(Argument::TopicName)) => INVALID_TOPIC_EXCEPTION,
-        (_, Some(Argument::TopicConfig)) => INVALID_CONFIG,
-        (_, Some(Argument::Partitions)) => INVALID_PARTITIONS,
-        (_, Some(Argument::ReplicationFactor)) => INVALID_REPLICATION_FACTOR,
+    match error {
+        BrokerError::InvalidBatch(error) => code_for_batch(error),
+        BrokerError::Transaction { .. } => code_for_transaction(error, false),
+        BrokerError::Argument { kind, .. } => code_for_argument(*kind),
         // Clients would retry the code for overload until their timeout.
-        _ if CapacityLimit::from_error(error).is_some() => POLICY_VIOLATION,
+        BrokerError::Capacity { .. } => POLICY_VIOLATION,
         _ => code_for_reason(error.reason()),
     }
 }
@@ -118,13 +115,25 @@ pub(super) fn code_for(error: &BrokerError) -> i16 {
 pub(super) fn code_for_call(error: &CallError) -> i16 {
     match error {
         CallError::Local(error) => code_for(error),
-        CallError::Remote { reason, metadata, .. }
-            if reason == "OVERLOADED"
-                && metadata.get("retriable").is_some_and(|it| it == "false") =>
-        {
-            POLICY_VIOLATION
+        CallError::Remote { .. } if error.is_at_capacity() => POLICY_VIOLATION,
+        CallError::Remote { reason, .. } => {
+            error.argument().map_or_else(|| code_for_reason(reason), code_for_argument)
         }
-        CallError::Remote { reason, .. } => code_for_reason(reason),
+    }
+}
+
+fn code_for_argument(kind: Argument) -> i16 {
+    match kind {
+        Argument::TopicName => INVALID_TOPIC_EXCEPTION,
+        Argument::TopicConfig => INVALID_CONFIG,
+        Argument::Partitions => INVALID_PARTITIONS,
+        Argument::ReplicationFactor => INVALID_REPLICATION_FACTOR,
+        // Only requests about groups and credentials have codes for these.
+        Argument::Group
+        | Argument::GroupType
+        | Argument::OffsetMetadata
+        | Argument::MissingCredential
+        | Argument::InvalidCredential => INVALID_REQUEST,
     }
 }
 
@@ -197,7 +206,7 @@ pub(super) fn invalid_record(error: &BrokerError) -> Option<i32> {
 pub(super) fn code_for_produce(error: &BrokerError, version: i16) -> i16 {
     use TransactionErrorKind as Kind;
     match (error, Kind::from_error(error)) {
-        (BrokerError::Overloaded { .. }, _) => REQUEST_TIMED_OUT,
+        _ if error.is_at_limit() => REQUEST_TIMED_OUT,
         (_, Some(Kind::InvalidState)) if version >= PRODUCE_ABORTABLE_VERSION => {
             TRANSACTION_ABORTABLE
         }
@@ -240,7 +249,7 @@ pub(super) fn code_for_transaction(error: &BrokerError, knows_producer_fenced: b
         BrokerError::NotAllowed { .. } | BrokerError::NotAuthenticated { .. } => {
             TRANSACTIONAL_ID_AUTHORIZATION_FAILED
         }
-        BrokerError::InvalidArgument { .. } => INVALID_REQUEST,
+        _ if error.is_invalid_argument() => INVALID_REQUEST,
         _ => COORDINATOR_NOT_AVAILABLE,
     }
 }
@@ -249,16 +258,11 @@ pub(super) fn code_for_transaction(error: &BrokerError, knows_producer_fenced: b
 pub(super) fn code_for_group(error: &BrokerError) -> i16 {
     match error {
         BrokerError::NotCoordinator { .. } | BrokerError::NotLeader { .. } => NOT_COORDINATOR,
-        BrokerError::Overloaded { .. } => match CapacityLimit::from_error(error) {
-            Some(CapacityLimit::GroupBytes) => GROUP_MAX_SIZE_REACHED,
-            Some(_) => POLICY_VIOLATION,
-            None => COORDINATOR_LOAD_IN_PROGRESS,
-        },
-        _ if Argument::from_error(error) == Some(Argument::Group) => INVALID_GROUP_ID,
-        _ if Argument::from_error(error) == Some(Argument::GroupType) => GROUP_ID_NOT_FOUND,
-        _ if Argument::from_error(error) == Some(Argument::OffsetMetadata) => {
-            OFFSET_METADATA_TOO_LARGE
-        }
+        BrokerError::Overloaded { .. } => COORDINATOR_LOAD_IN_PROGRESS,
+        BrokerError::Capacity { kind: CapacityLimit::GroupBytes, .. } => GROUP_MAX_SIZE_REACHED,
+        BrokerError::Argument { kind: Argument::Group, .. } => INVALID_GROUP_ID,
+        BrokerError::Argument { kind: Argument::GroupType, .. } => GROUP_ID_NOT_FOUND,
+        BrokerError::Argument { kind: Argument::OffsetMetadata, .. } => OFFSET_METADATA_TOO_LARGE,
         BrokerError::TooLarge { .. } => INVALID_REQUEST,
         BrokerError::NotAllowed { .. } | BrokerError::NotAuthenticated { .. } => {
             GROUP_AUTHORIZATION_FAILED
@@ -311,5 +315,60 @@ pub(super) fn code_for_member(error: &MemberError) -> i16 {
         MemberError::Rejected(JoinRejection::Incompatible(_)) => GROUP_ID_NOT_FOUND,
         MemberError::Rejected(JoinRejection::Full(_)) => GROUP_MAX_SIZE_REACHED,
         MemberError::Broker(error) => code_for_group(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::service::{error_details, is_transient_error};
+
+    /// Returns the error as another node relays it, with a different message.
+    fn forwarded(error: &BrokerError) -> CallError {
+        let mut metadata = error_details(error, &|_| None);
+        metadata.insert("retriable".to_owned(), is_transient_error(error).to_string());
+        CallError::Remote { reason: error.reason().into(), message: "reworded".into(), metadata }
+    }
+
+    /// Returns the codes for a request about a topic and about a group.
+    fn codes(error: &BrokerError) -> (i16, i16) {
+        assert_eq!(code_for_call(&forwarded(error)), code_for(error), "forwarded: {error}");
+        (code_for(error), code_for_group(error))
+    }
+
+    #[test]
+    fn code_of_an_invalid_argument_does_not_depend_on_its_wording() {
+        let fields = Argument::ALL.map(Argument::name);
+        for field in fields.into_iter().chain(["config 'retention.ms'", "reworded"]) {
+            for (kind, expected) in [
+                (Argument::TopicName, (INVALID_TOPIC_EXCEPTION, INVALID_TOPIC_EXCEPTION)),
+                (Argument::TopicConfig, (INVALID_CONFIG, INVALID_CONFIG)),
+                (Argument::Partitions, (INVALID_PARTITIONS, INVALID_PARTITIONS)),
+                (
+                    Argument::ReplicationFactor,
+                    (INVALID_REPLICATION_FACTOR, INVALID_REPLICATION_FACTOR),
+                ),
+                (Argument::Group, (INVALID_REQUEST, INVALID_GROUP_ID)),
+                (Argument::GroupType, (INVALID_REQUEST, GROUP_ID_NOT_FOUND)),
+                (Argument::OffsetMetadata, (INVALID_REQUEST, OFFSET_METADATA_TOO_LARGE)),
+            ] {
+                let error = BrokerError::Argument { kind, field: field.into(), why: field.into() };
+                assert_eq!(codes(&error), expected, "{kind:?}, {field}");
+            }
+            let error = BrokerError::InvalidArgument { field: field.into(), why: field.into() };
+            assert_eq!(codes(&error), (INVALID_REQUEST, INVALID_REQUEST), "{field}");
+        }
+    }
+
+    #[test]
+    fn code_of_a_limit_does_not_depend_on_its_wording() {
+        for (kind, what, group_code) in [
+            (CapacityLimit::Topics, "number of topics (limits.topics)", POLICY_VIOLATION),
+            (CapacityLimit::GroupBytes, "the group", GROUP_MAX_SIZE_REACHED),
+        ] {
+            assert_eq!(codes(&kind.exceeded("5".into())), (POLICY_VIOLATION, group_code));
+            let load = BrokerError::Overloaded { what, limit: "5".into() };
+            assert_eq!(codes(&load), (THROTTLING_QUOTA_EXCEEDED, COORDINATOR_LOAD_IN_PROGRESS));
+        }
     }
 }

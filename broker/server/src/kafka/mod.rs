@@ -49,9 +49,10 @@ use tokio::sync::watch;
 
 use crate::access::Principal;
 use crate::config::{DEFAULT_LISTENER, KAFKA_PREFIX};
+use crate::log_throttle::LogThrottle;
 use crate::net::{
-    Certificates, ConnectionLimits, ConnectionSlot, InFlight, LogThrottle, ProtocolStart,
-    accept_clients, serve_each,
+    Certificates, ConnectionLimits, ConnectionSlot, InFlight, ProtocolStart, accept_clients,
+    serve_each,
 };
 use crate::service::{
     NodeId, NodeView, PollConnection, PublishCache, QueuePosition, Service, ShareConnection,

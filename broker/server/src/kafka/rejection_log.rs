@@ -7,7 +7,7 @@ use std::io;
 
 use super::apis;
 use super::request::ApiVersion;
-use crate::net::LogThrottle;
+use crate::log_throttle::LogThrottle;
 
 /// Longer client IDs are truncated.
 const CLIENT_ID_BYTES_MAX: usize = 128;

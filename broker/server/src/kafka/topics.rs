@@ -409,7 +409,7 @@ fn trim_result(
             (index, wire_offset(log_start_offset), errors::NONE)
         }
         // Compacted topics cannot be trimmed: their records are deleted with tombstones.
-        Err(BrokerError::InvalidArgument { .. }) => (index, -1, errors::POLICY_VIOLATION),
+        Err(error) if error.is_invalid_argument() => (index, -1, errors::POLICY_VIOLATION),
         Err(error) => (index, -1, errors::code_for(&error)),
     }
 }

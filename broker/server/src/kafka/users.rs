@@ -7,10 +7,8 @@ use highwater_proto::internal::ScramImage;
 use super::acls::{Failure, cluster_failure, write_error};
 use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use super::{Kafka, errors};
-use crate::access::MISSING_CREDENTIAL;
 use crate::access::secrets::Hash;
-use crate::error::BrokerError;
-use crate::service::INVALID_CREDENTIAL;
+use crate::error::{Argument, BrokerError};
 
 /// Kafka's numbers for the SCRAM mechanisms, with the bits of their hashes.
 const MECHANISMS: [(i8, u32); 2] = [(1, 256), (2, 512)];
@@ -47,10 +45,10 @@ impl ScramChange {
 
 fn scram_failure(error: BrokerError) -> Failure {
     match &error {
-        BrokerError::InvalidArgument { field, why } if field == MISSING_CREDENTIAL => {
+        BrokerError::Argument { kind: Argument::MissingCredential, why, .. } => {
             (errors::RESOURCE_NOT_FOUND, why.clone())
         }
-        BrokerError::InvalidArgument { field, why } if field == INVALID_CREDENTIAL => {
+        BrokerError::Argument { kind: Argument::InvalidCredential, why, .. } => {
             (UNACCEPTABLE_CREDENTIAL, why.clone())
         }
         _ => cluster_failure(error),

@@ -18,12 +18,12 @@ use super::clients::ClientListing;
 use super::connection_slots::ConnectionSlot;
 use super::in_flight::{ByteBudget, InFlight};
 use super::large_requests::{LargeRequests, RequestGate};
-use super::log_throttle::LogThrottle;
 use super::tls::{ClientTls, NodeTls, TLS_HANDSHAKE_RECORD};
 use super::wire::PlainOrTls;
 use crate::access::password_cache::Fingerprint;
 use crate::cluster::NodeId;
 use crate::config::InternalTlsMode;
+use crate::log_throttle::LogThrottle;
 use crate::metrics::{GaugeGuard, Metrics};
 
 /// Backoff after a failed accept, for example when file descriptors run out.

@@ -8,7 +8,6 @@ mod fetch;
 mod in_flight;
 mod incoming;
 mod large_requests;
-mod log_throttle;
 mod peer_stages;
 mod proxy;
 mod resolver;
@@ -26,7 +25,6 @@ pub(crate) use incoming::{
     accept_admin_socket, accept_clients, accept_nodes, accept_probes,
 };
 pub(crate) use large_requests::{LargeRequests, RequestAdmission};
-pub(crate) use log_throttle::LogThrottle;
 pub(crate) use peer_stages::PeerStages;
 pub(crate) use resolver::CachingResolver;
 pub(crate) use serving::{run_http, serve_each};

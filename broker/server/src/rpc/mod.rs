@@ -55,9 +55,10 @@ pub(crate) use serve::serve_http2;
 
 use crate::access::Principal;
 use crate::env;
+use crate::log_throttle::LogThrottle;
 use crate::net::{
-    ByteBudget, Certificates, Connection, ConnectionLimits, LargeRequests, LogThrottle,
-    accept_clients, accept_nodes, wait_until_set,
+    ByteBudget, Certificates, Connection, ConnectionLimits, LargeRequests, accept_clients,
+    accept_nodes, wait_until_set,
 };
 use crate::service::Service;
 use calls::{CallHandler, Calls};

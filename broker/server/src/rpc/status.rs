@@ -190,7 +190,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::peer::PeerError;
-    use crate::error::{ConditionError, MirrorErrorKind};
+    use crate::error::{Argument, CapacityLimit, ConditionError, MirrorErrorKind};
     use crate::rpc::peers::failures::peer_error;
     use crate::service::error::from_peer;
 
@@ -240,6 +240,7 @@ mod tests {
             BrokerError::Timeout { what: text() },
             BrokerError::TopicExists { topic: text() },
             BrokerError::InvalidArgument { field: text(), why: text() },
+            Argument::TopicName.error("x"),
             BrokerError::Unimplemented { what: "x" },
             BrokerError::NotAuthenticated { why: text() },
             BrokerError::NotAllowed { why: text() },
@@ -278,10 +279,23 @@ mod tests {
             (info.reason, info.metadata["retriable"] == "true")
         };
         let reason = || "OVERLOADED".to_owned();
-        let capacity = crate::error::CapacityLimit::Topics.exceeded("5".to_owned());
+        let capacity = CapacityLimit::Topics.exceeded("5".to_owned());
         assert_eq!(retriable(capacity), (reason(), false));
         let load = BrokerError::Overloaded { what: "bytes in flight", limit: "5".to_owned() };
         assert_eq!(retriable(load), (reason(), true));
+    }
+
+    #[test]
+    fn forwarded_error_keeps_its_kind() {
+        let forward = |error| from_peer(peer_error("h:1", &status(&error, &address_of)));
+        for kind in Argument::ALL {
+            let error = BrokerError::Argument { kind, field: "reworded".into(), why: "x".into() };
+            assert_eq!(forward(error).argument(), Some(kind));
+        }
+        assert!(forward(CapacityLimit::Topics.exceeded("5".into())).is_at_capacity());
+        assert!(
+            !forward(BrokerError::Overloaded { what: "x", limit: "5".into() }).is_at_capacity()
+        );
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::cluster::NodeId;
 use crate::cluster::forwarding::AttemptError;
 use crate::cluster::peer::PeerError;
-use crate::error::{BrokerError, CapacityLimit, ConditionError};
+use crate::error::{Argument, BrokerError, CapacityLimit, ConditionError};
 
 /// An error from this node, or from the node that the request was forwarded to.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +52,19 @@ impl CallError {
             Self::Local(error) => error.reason(),
             Self::Remote { reason, .. } => reason,
         }
+    }
+
+    /// Returns the kind of an invalid argument. Nodes before 0.5.0 send none.
+    pub(crate) fn argument(&self) -> Option<Argument> {
+        match self {
+            Self::Local(error) => Argument::from_error(error),
+            Self::Remote { metadata, .. } => Argument::from_code(metadata.get("argument")?),
+        }
+    }
+
+    /// Whether the request would exceed a [`CapacityLimit`].
+    pub(crate) fn is_at_capacity(&self) -> bool {
+        self.reason() == "OVERLOADED" && !self.is_transient()
     }
 
     /// Returns the log start offset, if the read failed because the requested offset is below it.
@@ -152,6 +165,9 @@ pub(crate) fn error_details(
         BrokerError::BeyondHorizon { latest_ms } => vec![("latest_ms", latest_ms.to_string())],
         BrokerError::MemberFenced { cause, .. } => vec![("cause", (*cause).to_owned())],
         BrokerError::InvalidArgument { field, .. } => vec![("field", field.clone())],
+        BrokerError::Argument { kind, field, .. } => {
+            vec![("field", field.clone()), ("argument", kind.code().to_owned())]
+        }
         _ => Vec::new(),
     };
     pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()

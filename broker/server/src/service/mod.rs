@@ -52,7 +52,6 @@ use tokio::sync::watch;
 
 use self::access::AccessService;
 pub(crate) use self::access::permissions::check_rule;
-pub(crate) use self::access::users::INVALID_CREDENTIAL;
 use self::audit::AuditWriter;
 use self::authentication::Authenticator;
 pub(crate) use self::authentication::credentials::TLS_REQUIRED;
@@ -381,10 +380,7 @@ pub(crate) fn reject_internal_topic(name: &str) -> Result<(), BrokerError> {
     if !is_internal(name) {
         return Ok(());
     }
-    Err(BrokerError::InvalidArgument {
-        field: Argument::TopicName.name().to_owned(),
-        why: format!("topic '{name}' is internal and read-only"),
-    })
+    Err(Argument::TopicName.error(format!("topic '{name}' is internal and read-only")))
 }
 
 fn count(n: usize) -> u32 {

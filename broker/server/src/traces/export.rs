@@ -7,12 +7,13 @@ use http::{HeaderMap, header};
 use serde_json::{Value, json};
 
 use super::Span;
+use crate::backoff::Backoff;
 use crate::net::url::split_credentials;
 use crate::net::{FetchError, Fetcher};
 
 /// The backoff before each retry, unless the collector sends `Retry-After`.
-const BACKOFFS: [Duration; 3] =
-    [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(4));
+const RETRIES_MAX: u32 = 3;
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// The statuses that OTLP/HTTP defines as retriable.
 const RETRIABLE: [u16; 4] = [429, 502, 503, 504];
@@ -48,7 +49,7 @@ impl Exporter {
     /// Sends spans, and retries while the collector is unreachable or overloaded.
     pub(super) async fn send(&self, node: u64, spans: &[Span]) -> Result<(), FetchError> {
         let body = Bytes::from(encode_request(node, spans).to_string());
-        let mut backoffs = BACKOFFS.into_iter();
+        let mut backoff = BACKOFF;
         loop {
             let Err(error) = self.fetcher.post(&self.address, &self.headers, body.clone()).await
             else {
@@ -56,8 +57,11 @@ impl Exporter {
             };
             let is_retriable =
                 error.status.is_none_or(|status| RETRIABLE.contains(&status.as_u16()));
-            let Some(backoff) = backoffs.next().filter(|_| is_retriable) else { return Err(error) };
-            tokio::time::sleep(error.retry_after.unwrap_or(backoff).min(RETRY_AFTER_MAX)).await;
+            if !is_retriable || backoff.failures() == RETRIES_MAX {
+                return Err(error);
+            }
+            let delay = backoff.next_delay();
+            tokio::time::sleep(error.retry_after.unwrap_or(delay).min(RETRY_AFTER_MAX)).await;
         }
     }
 }

@@ -12,31 +12,33 @@ use highwater_proto::v1::{AuthState, Quota};
 
 use super::{Access, CLIENT_ID_BYTES_MAX, filter_matches};
 use crate::access::{NAME_BYTES_MAX, secrets};
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 
 /// Maximum number of unexpired API keys per user.
 const KEYS_MAX: usize = 8;
 /// Maximum number of quotas with a client ID.
 const CLIENT_QUOTAS_MAX: usize = 10_000;
 
-/// The `field` of the error for a SCRAM credential that does not exist.
-pub const MISSING_CREDENTIAL: &str = "credential";
-
 /// Why an edit is invalid in the current state.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Rejection {
+    pub kind: Option<Argument>,
     pub field: &'static str,
     pub why: String,
 }
 
 impl From<Rejection> for BrokerError {
-    fn from(Rejection { field, why }: Rejection) -> Self {
-        Self::InvalidArgument { field: field.to_owned(), why }
+    fn from(Rejection { kind, field, why }: Rejection) -> Self {
+        let field = field.to_owned();
+        match kind {
+            Some(kind) => Self::Argument { kind, field, why },
+            None => Self::InvalidArgument { field, why },
+        }
     }
 }
 
 fn reject<T>(field: &'static str, why: impl Into<String>) -> Result<T, Rejection> {
-    Err(Rejection { field, why: why.into() })
+    Err(Rejection { kind: None, field, why: why.into() })
 }
 
 fn store_user(user: UserImage) -> ChangeAccess {
@@ -147,7 +149,8 @@ impl Access {
         let has = |bits: u32| user.scram.iter().any(|it| it.bits == bits);
         if let Some(bits) = alter.deleted_bits.iter().find(|bits| !has(**bits)) {
             let why = format!("user '{}' has no SCRAM-SHA-{bits} credential", alter.name);
-            return reject(MISSING_CREDENTIAL, why);
+            let kind = Argument::MissingCredential;
+            return Err(Rejection { kind: Some(kind), field: kind.name(), why });
         }
         let replaces = |new: &ScramImage| has(new.bits) && !user.scram.contains(new);
         if alter.set.iter().any(replaces) {
@@ -307,7 +310,7 @@ mod tests {
         let both = [scram(256, "both"), scram(512, "both")];
         assert_eq!(after(&both, &[]).unwrap(), both);
         assert_eq!(after(&[], &[256]).unwrap(), both[1..]);
-        assert_eq!(after(&[], &[256]), Err(MISSING_CREDENTIAL));
+        assert_eq!(after(&[], &[256]), Err("credential"));
     }
 
     #[test]

@@ -100,7 +100,7 @@ impl Node {
             Action::ChangeMembers(step) => self.execute_step(METADATA_GROUP, replica, step).await?,
             Action::Retire(node) => {
                 let retire = RetireNode { node_id: node };
-                self.propose_metadata(command(Command::RetireNode(retire))).await?;
+                self.propose_command(command(Command::RetireNode(retire))).await?;
                 tracing::info!(node, "a node has left the cluster");
             }
         }
@@ -134,7 +134,7 @@ impl Node {
             });
         }
         let admit = AdmitNode { node_id };
-        self.propose_metadata(command(Command::AdmitNode(admit))).await.map(drop)
+        self.propose_command(command(Command::AdmitNode(admit))).await.map(drop)
     }
 
     /// Whether a node is running with its registered data directory. Waits for failure detection if
@@ -162,7 +162,7 @@ impl Node {
         self.shared_member_view()?;
         check_enough_nodes_remain(&self.metadata(), node_id)?;
         let drain = DrainNode { node_id };
-        self.propose_metadata(command(Command::DrainNode(drain))).await.map(drop)
+        self.propose_command(command(Command::DrainNode(drain))).await.map(drop)
     }
 
     /// Returns human-readable descriptions of the operations in progress.

@@ -36,7 +36,7 @@ impl Node {
         if !validate_only {
             let node_ids = levels.into_iter().map(|(node, _)| node).collect();
             let raise = RaiseFeatureLevel { to, node_ids };
-            self.propose_metadata(command(Command::RaiseFeatureLevel(raise))).await?;
+            self.propose_command(command(Command::RaiseFeatureLevel(raise))).await?;
             tracing::info!(from, to, "finalized the upgrade: raised the cluster's feature level");
         }
         Ok((from, to))

@@ -102,7 +102,7 @@ impl Node {
                 replica_id,
             }),
         };
-        let decision = self.propose_metadata(command(requested));
+        let decision = self.propose_command(command(requested));
         tokio::time::timeout(DECISION_TIMEOUT, decision).await.map_err(|_| BrokerError::NotReady {
             why: "this member is up, but its metadata group cannot accept a node; a majority of the \
                   nodes must be up"

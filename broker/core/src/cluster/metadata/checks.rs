@@ -9,7 +9,7 @@ use highwater_proto::internal::{
     Authorization, EditAccess, MetadataCommand, MetadataOutcome, TopicLimits,
 };
 
-use super::{Metadata, rejected};
+use super::{Metadata, outcome, rejected};
 use crate::access::Revoked;
 
 /// The feature level from which commands carry an authorization, a request id and limits.
@@ -75,13 +75,9 @@ impl Metadata {
                 self.access = Arc::new(access);
                 MetadataOutcome { removed_rules: change.removed_rights, ..Default::default() }
             }
-            Err(rejection) => invalid(rejection.field, &rejection.why),
+            Err(rejection) => outcome(Err(rejection.into())),
         }
     }
-}
-
-pub(super) fn invalid(field: &str, why: &str) -> MetadataOutcome {
-    MetadataOutcome { field: field.to_owned(), ..rejected("INVALID_ARGUMENT", why) }
 }
 
 #[cfg(test)]

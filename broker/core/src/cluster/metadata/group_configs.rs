@@ -29,11 +29,12 @@ impl Metadata {
             let why = format!(
                 "at most {GROUP_CONFIGS_MAX} groups can be configured; delete the keys of unused ones"
             );
-            return Err(invalid_config(why));
+            return Err(Argument::TopicConfig.error(why));
         }
         let settings = changed.queue_settings_for(change.set.keys().chain(&change.unset));
         let updated = self.queues.of_share_group(group).map(|queue| {
-            let rejected = |error| invalid_config(format!("queue '{}': {error}", queue.name));
+            let rejected =
+                |error| Argument::TopicConfig.error(format!("queue '{}': {error}", queue.name));
             queue.updated(&settings, &[]).map_err(rejected)
         });
         for mut queue in updated.collect::<Result<Vec<_>, _>>()? {
@@ -59,10 +60,6 @@ impl Metadata {
         }
         Ok(queue)
     }
-}
-
-fn invalid_config(why: String) -> BrokerError {
-    BrokerError::InvalidArgument { field: Argument::TopicConfig.name().to_owned(), why }
 }
 
 pub(super) fn to_image(configs: &SharedMap<String, GroupConfig>) -> Vec<SetGroupConfig> {

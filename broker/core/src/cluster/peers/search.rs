@@ -8,12 +8,13 @@ use highwater_proto::internal::{
     FoundingMember, GetFoundingStateRequest, GetFoundingStateResponse,
 };
 
+use crate::backoff::Backoff;
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 
-/// Initial and maximum backoff between searches. A restart with unchanged addresses usually
-/// reconnects before the first search.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
+/// The backoff between searches. A restart with unchanged addresses usually reconnects before the
+/// first search.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
 /// Maximum number of addresses queried per search, besides the seeds.
 const QUERIED_MAX: usize = 16;
 
@@ -23,17 +24,17 @@ pub(crate) type SearchResult = (String, Result<GetFoundingStateResponse, PeerErr
 impl Node {
     /// Searches whenever the node is not caught up or has lost the metadata leader, until it stops.
     pub(crate) async fn search_loop(self) {
-        let mut backoff = BACKOFF.0;
+        let mut backoff = BACKOFF;
         let mut round = 0;
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(backoff) => {}
+                () = tokio::time::sleep(backoff.next_delay()) => {}
             }
             if !self.inner.membership.is_member()
                 || (self.is_caught_up() && self.is_alive(self.metadata_leader()))
             {
-                backoff = BACKOFF.0;
+                backoff.reset();
                 self.inner.membership.set_unreachable_reason(String::new());
                 continue;
             }
@@ -42,7 +43,6 @@ impl Node {
                 results = self.search(round) => self.inner.membership.set_unreachable_reason(self.describe_unreachable(&results)),
             }
             round += 1;
-            backoff = (backoff * 2).min(BACKOFF.1);
         }
     }
 

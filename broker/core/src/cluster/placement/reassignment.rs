@@ -102,7 +102,7 @@ impl Node {
                 }
                 let finish =
                     FinishReassignment { group_id: group, reassignments: partition.reassignments };
-                self.propose_metadata(command(Command::FinishReassignment(finish))).await?;
+                self.propose_command(command(Command::FinishReassignment(finish))).await?;
                 tracing::info!(group, "partition reassignment finished");
                 if let Some((_, preferred)) = partition.target.first()
                     && self.accepts_leadership(*preferred).await
@@ -194,7 +194,7 @@ impl Node {
             replace_node_ids: replace,
             reassignments: partition_view.reassignments,
         };
-        self.propose_metadata(command(Command::ReassignPartition(reassign))).await.map(drop)
+        self.propose_command(command(Command::ReassignPartition(reassign))).await.map(drop)
     }
 
     /// Retries the quorum check briefly, because follower progress is unknown during an election
@@ -257,7 +257,7 @@ impl Node {
     ) -> Result<bool, BrokerError> {
         let reassign =
             ReassignPartition { group_id, node_ids, reassignments, ..Default::default() };
-        match self.propose_metadata(command(Command::ReassignPartition(reassign))).await {
+        match self.propose_command(command(Command::ReassignPartition(reassign))).await {
             Ok(_) => Ok(true),
             Err(BrokerError::InvalidArgument { .. }) => Ok(false),
             Err(error) => Err(error),

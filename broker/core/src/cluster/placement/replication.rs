@@ -178,10 +178,8 @@ impl Node {
         partitions: &'a [PartitionView],
         factor: u32,
     ) -> Result<Vec<(&'a PartitionView, Vec<NodeId>)>, BrokerError> {
-        let field = || Argument::ReplicationFactor.name().to_owned();
-        let invalid = |why| BrokerError::InvalidArgument { field: field(), why };
         if factor == 0 {
-            return Err(invalid("a partition needs at least one replica".to_owned()));
+            return Err(Argument::ReplicationFactor.error("a partition needs at least one replica"));
         }
         let factor = self.check_replication_factor(factor)?;
         let (metadata, states) = (self.metadata(), self.replica_states());
@@ -204,7 +202,7 @@ impl Node {
             let dead: Vec<NodeId> =
                 target[kept..].iter().copied().filter(|node| !self.is_alive(*node)).collect();
             if !dead.is_empty() {
-                return Err(invalid(format!(
+                return Err(Argument::ReplicationFactor.error(format!(
                     "{factor} replicas need node {}, which is unreachable; start it first",
                     format_list(&dead)
                 )));
@@ -228,7 +226,7 @@ impl Node {
             reassignments: partition.reassignments,
             desired_replicas,
         };
-        self.propose_metadata(command(Command::ReassignPartition(reassign))).await.map(drop)
+        self.propose_command(command(Command::ReassignPartition(reassign))).await.map(drop)
     }
 }
 

@@ -44,7 +44,7 @@ impl Node {
         if change.set.is_empty() && self.metadata().feature_level < THROTTLE_LEVEL {
             return Ok(());
         }
-        self.propose_metadata(command(Command::SetReplicationRates(change))).await.map(drop)
+        self.propose_command(command(Command::SetReplicationRates(change))).await.map(drop)
     }
 
     /// Releases throttled messages until the node stops.

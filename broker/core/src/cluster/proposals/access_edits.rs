@@ -19,7 +19,7 @@ impl Node {
     pub async fn edit_access(&self, edit: Edit) -> Result<Vec<RightImage>, BrokerError> {
         if self.shared_member_view()?.feature_level >= CHECKED_COMMANDS_LEVEL {
             let edit = Command::EditAccess(EditAccess { edit: Some(edit) });
-            return Ok(self.propose_metadata(command(edit)).await?.removed_rules);
+            return Ok(self.propose_command(command(edit)).await?.removed_rules);
         }
         // Below this level the state machine stores a precomputed change, not the edit. Concurrent
         // edits are then safe only if they go through the same node.
@@ -34,7 +34,7 @@ impl Node {
             )?;
         }
         let removed_rules = change.removed_rights.clone();
-        self.propose_metadata(command(Command::ChangeAccess(change))).await?;
+        self.propose_command(command(Command::ChangeAccess(change))).await?;
         Ok(removed_rules)
     }
 }

@@ -94,7 +94,8 @@ impl Node {
 
     /// Proposes a command through the metadata leader, and waits until this node has applied it. A
     /// rejection by the state machine becomes the matching [`BrokerError`].
-    pub async fn propose_metadata(
+    #[doc(hidden)]
+    pub async fn propose_command(
         &self,
         mut command: MetadataCommand,
     ) -> Result<MetadataOutcome, BrokerError> {
@@ -132,7 +133,7 @@ impl Node {
         };
         let leader = self.metadata_leader();
         if leader == self.id() {
-            let outcome = self.propose_metadata_here(command.clone()).await;
+            let outcome = self.propose_command_here(command.clone()).await;
             return outcome.map_err(|error| failed(error.reason()));
         }
         let address = self.internal_address_of(leader).map_err(|error| failed(error.reason()))?;
@@ -147,7 +148,8 @@ impl Node {
     /// Proposes a command without forwarding it, for `NodeService.ProposeMetadata`. Fails with
     /// `NotLeader` unless this node is the metadata leader. The outcome may be a rejection by the
     /// state machine.
-    pub async fn propose_metadata_here(
+    #[doc(hidden)]
+    pub async fn propose_command_here(
         &self,
         mut command: MetadataCommand,
     ) -> Result<MetadataOutcome, BrokerError> {
@@ -185,18 +187,8 @@ impl Node {
     }
 
     /// Creates a topic and waits until its partitions have leaders. A `replication_factor` of 0
-    /// selects the default. The caller must have validated `config`.
-    pub async fn create_topic(
-        &self,
-        name: &str,
-        partitions: u32,
-        replication_factor: u32,
-        config: BTreeMap<String, String>,
-    ) -> Result<Arc<TopicView>, BrokerError> {
-        self.create_assigned_topic(name, partitions, replication_factor, Vec::new(), config).await
-    }
-
-    /// Creates a topic. `assignment` has each partition's first nodes, or is empty.
+    /// selects the default. `assignment` has each partition's first nodes, or is empty. The caller
+    /// must have validated `config`.
     #[doc(hidden)]
     pub async fn create_assigned_topic(
         &self,
@@ -232,7 +224,7 @@ impl Node {
     #[doc(hidden)]
     pub async fn reject_topic(&self, name: &str) -> Result<(), BrokerError> {
         let reject = internal::RejectTopic { name: name.to_owned() };
-        self.propose_metadata(command(Command::RejectTopic(reject))).await.map(drop)
+        self.propose_command(command(Command::RejectTopic(reject))).await.map(drop)
     }
 
     async fn propose_topic(
@@ -240,7 +232,7 @@ impl Node {
         create: internal::CreateTopic,
     ) -> Result<Arc<TopicView>, BrokerError> {
         let name = create.name.clone();
-        self.propose_metadata(command(Command::CreateTopic(create))).await?;
+        self.propose_command(command(Command::CreateTopic(create))).await?;
         self.wait_for_leaders(&name).await
     }
 
@@ -295,26 +287,14 @@ impl Node {
                 Ok(usize::try_from(default).unwrap_or(1).clamp(1, active.max(1)))
             }
             requested if requested <= active => Ok(requested),
-            requested => Err(BrokerError::InvalidArgument {
-                field: Argument::ReplicationFactor.name().into(),
-                why: format!(
-                    "{requested} replicas need at least {requested} nodes; this cluster has {active} active"
-                ),
-            }),
+            requested => Err(Argument::ReplicationFactor.error(format!(
+                "{requested} replicas need at least {requested} nodes; this cluster has {active} active"
+            ))),
         }
     }
 
-    /// Grows a topic to `partitions` partitions and waits until they have leaders. Existing records
-    /// stay in place, but keys map to different partitions afterwards.
-    pub async fn add_partitions(
-        &self,
-        name: &str,
-        partitions: u32,
-    ) -> Result<Arc<TopicView>, BrokerError> {
-        self.add_assigned_partitions(name, partitions, Vec::new()).await
-    }
-
-    /// Grows a topic. `assignment` has each new partition's first nodes, or is empty.
+    /// Grows a topic to `partitions` partitions and waits until they have leaders. `assignment` has
+    /// each new partition's first nodes, or is empty.
     #[doc(hidden)]
     pub async fn add_assigned_partitions(
         &self,
@@ -327,7 +307,7 @@ impl Node {
         let Some(add) = self.place_partitions(topic, partitions, assignment)? else {
             return Ok(Arc::clone(topic));
         };
-        self.propose_metadata(command(Command::AddPartitions(add))).await?;
+        self.propose_command(command(Command::AddPartitions(add))).await?;
         let queues = view.queues.of_topic(&topic.id);
         for queue in queues.iter().filter(|queue| queue.settings.order != QueueOrder::None) {
             tracing::warn!(
@@ -353,10 +333,8 @@ impl Node {
             return Ok(None);
         }
         if !assignment.is_empty() && assignment.len() != added as usize {
-            return Err(BrokerError::InvalidArgument {
-                field: Argument::Partitions.name().into(),
-                why: format!("topic '{name}' has {current} partitions now; refresh and retry"),
-            });
+            let why = format!("topic '{name}' has {current} partitions now; refresh and retry");
+            return Err(Argument::Partitions.error(why));
         }
         self.check_partitions_limit(added)?;
         let metadata = self.metadata();
@@ -437,7 +415,7 @@ impl Node {
         {
             let count = PRODUCER_IDS_PER_LEASE;
             let lease = internal::LeaseProducerIds { node_id: self.id(), count };
-            let outcome = self.propose_metadata(command(Command::LeaseProducerIds(lease))).await;
+            let outcome = self.propose_command(command(Command::LeaseProducerIds(lease))).await;
             let outcome = outcome.map_err(prerequisite_failed)?;
             *unused_ids = (outcome.first_producer_id, outcome.first_producer_id + i64::from(count));
         }
@@ -469,19 +447,18 @@ impl Node {
             return Ok(());
         }
         let record = internal::RecordRecovery { group_id, leader_epoch, end_offset };
-        self.propose_metadata(command(Command::RecordRecovery(record))).await.map(drop)
+        self.propose_command(command(Command::RecordRecovery(record))).await.map(drop)
     }
 }
 
 /// Returns how many partitions to add to reach `requested`. Fails if the topic already has more.
 pub fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32, BrokerError> {
     let current = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-    requested.checked_sub(current).ok_or_else(|| BrokerError::InvalidArgument {
-        field: Argument::Partitions.name().into(),
-        why: format!(
+    requested.checked_sub(current).ok_or_else(|| {
+        Argument::Partitions.error(format!(
             "topic '{}' has {current} partitions; the count cannot be reduced, because records would be lost",
             topic.name
-        ),
+        ))
     })
 }
 
@@ -562,6 +539,10 @@ fn outcome_to_result(
     if let Some(kind) = MirrorErrorKind::from_reason(&outcome.reason) {
         return Err(kind.error(outcome.message));
     }
+    let argument = Argument::from_code(&outcome.reason);
+    if let Some(kind) = argument.or_else(|| Argument::from_released_field(&outcome.field)) {
+        return Err(BrokerError::Argument { kind, field: outcome.field, why: outcome.message });
+    }
     match outcome.reason.as_str() {
         "" => Ok(outcome),
         "TOPIC_EXISTS" => Err(BrokerError::TopicExists { topic }),
@@ -591,6 +572,64 @@ fn outcome_to_result(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::metadata::outcome;
+
+    /// Returns the error of a node that receives this outcome from the metadata leader.
+    fn received(outcome: &MetadataOutcome) -> BrokerError {
+        let outcome = MetadataOutcome::decode(&*outcome.encode_to_vec()).unwrap();
+        outcome_to_result(outcome, &MetadataCommand::default()).unwrap_err()
+    }
+
+    #[test]
+    fn rejection_keeps_its_kind_however_it_is_worded() {
+        for kind in Argument::ALL {
+            for field in ["reworded", "config 'retention.ms'", ""] {
+                let error = BrokerError::Argument { kind, field: field.into(), why: "bad".into() };
+                let error = received(&outcome(Err(error)));
+                assert_eq!(Argument::from_error(&error), Some(kind));
+                assert_eq!(error.to_string(), format!("{field}: bad"));
+            }
+        }
+        for kind in [CapacityLimit::Queues, CapacityLimit::TopicQueues] {
+            let error = received(&outcome(Err(kind.exceeded("5".to_owned()))));
+            assert_eq!(CapacityLimit::from_error(&error), Some(kind));
+        }
+    }
+
+    #[test]
+    fn rejection_by_an_older_leader_is_recognised_by_its_field() {
+        for (field, kind) in [
+            ("config", Some(Argument::TopicConfig)),
+            ("config 'max.compaction.lag.ms'", Some(Argument::TopicConfig)),
+            ("topic name 'it 's'", Some(Argument::TopicName)),
+            ("credential", Some(Argument::MissingCredential)),
+            ("configuration", None),
+            ("user", None),
+        ] {
+            let error = received(&MetadataOutcome {
+                reason: "INVALID_ARGUMENT".to_owned(),
+                field: field.to_owned(),
+                message: "bad".to_owned(),
+                ..Default::default()
+            });
+            assert_eq!(Argument::from_error(&error), kind, "{field}");
+            assert_eq!(error.reason(), "INVALID_ARGUMENT");
+            assert_eq!(error.to_string(), format!("{field}: bad"));
+        }
+    }
+
+    #[test]
+    fn rejection_has_the_field_that_older_nodes_parse() {
+        for (error, field) in [
+            (Argument::TopicConfig.error("bad"), "config"),
+            (Argument::TopicConfig.error_for("retention.ms", "bad"), "config 'retention.ms'"),
+            (Argument::TopicName.error_for("a b", "bad"), "topic name 'a b'"),
+            (Argument::MissingCredential.error("bad"), "credential"),
+        ] {
+            let outcome = outcome(Err(error));
+            assert_eq!((outcome.field.as_str(), outcome.message.as_str()), (field, "bad"));
+        }
+    }
 
     #[test]
     fn command_requires_feature_level_supported_by_all_nodes() {

@@ -38,7 +38,7 @@ impl Node {
             copies_schemas,
             ..MirrorImage::default()
         };
-        self.propose_metadata(command(Command::CreateMirror(create))).await.map(drop)
+        self.propose_command(command(Command::CreateMirror(create))).await.map(drop)
     }
 
     /// Replaces a mirror's patterns. The topics that it already copies are not affected.
@@ -108,7 +108,7 @@ impl Node {
     async fn change_mirror(&self, mirror: &MirrorView, change: Change) -> Result<u64, BrokerError> {
         let change =
             ChangeMirror { name: mirror.name.clone(), id: mirror.id, change: Some(change) };
-        Ok(self.propose_metadata(command(Command::ChangeMirror(change))).await?.applied_index)
+        Ok(self.propose_command(command(Command::ChangeMirror(change))).await?.applied_index)
     }
 
     /// Creates a read-only topic with the default replication factor, and does not wait for its
@@ -164,7 +164,7 @@ impl Node {
         change: Command,
     ) -> Result<(), BrokerError> {
         let change = MetadataCommand { mirror_id: mirror.id, ..command(change) };
-        self.propose_metadata(change).await.map(drop)
+        self.propose_command(change).await.map(drop)
     }
 
     /// Moves a topic from `Mirroring` to `Failed`. Has no effect in another state.
@@ -179,6 +179,6 @@ impl Node {
             topic_id: topic.topic_id.clone(),
             failure: why[..why.floor_char_boundary(FAILURE_BYTES_MAX)].to_owned(),
         };
-        self.propose_metadata(command(Command::FailMirroredTopic(fail))).await.map(drop)
+        self.propose_command(command(Command::FailMirroredTopic(fail))).await.map(drop)
     }
 }

@@ -14,7 +14,7 @@ impl Node {
     /// Stores a new queue's definition. Its partitions' leaders then start it.
     #[doc(hidden)]
     pub async fn create_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
-        self.propose_metadata(command(Command::CreateQueue(queue.to_image()))).await.map(drop)
+        self.propose_command(command(Command::CreateQueue(queue.to_image()))).await.map(drop)
     }
 
     #[doc(hidden)]
@@ -35,18 +35,18 @@ impl Node {
             unset,
             dead_letter_users,
         };
-        self.propose_metadata(command(Command::UpdateQueue(update))).await.map(drop)
+        self.propose_command(command(Command::UpdateQueue(update))).await.map(drop)
     }
 
     #[doc(hidden)]
     pub async fn delete_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
         let delete = DeleteQueue { name: queue.name.clone(), id: queue.id };
-        self.propose_metadata(command(Command::DeleteQueue(delete))).await.map(drop)
+        self.propose_command(command(Command::DeleteQueue(delete))).await.map(drop)
     }
 
     /// Changes a group's configuration, and with it the settings of the group's queues.
     #[doc(hidden)]
     pub async fn set_group_config(&self, change: SetGroupConfig) -> Result<(), BrokerError> {
-        self.propose_metadata(command(Command::SetGroupConfig(change))).await.map(drop)
+        self.propose_command(command(Command::SetGroupConfig(change))).await.map(drop)
     }
 }

@@ -10,12 +10,12 @@ impl Node {
     /// Records the store that holds the cluster's objects. Fails if another one is in use.
     #[doc(hidden)]
     pub async fn record_remote_url(&self, url: &str) -> Result<(), BrokerError> {
-        self.propose_metadata(command(Command::RecordRemoteUrl(url.to_owned()))).await.map(drop)
+        self.propose_command(command(Command::RecordRemoteUrl(url.to_owned()))).await.map(drop)
     }
 
     /// Records that a deleted topic has no objects left.
     #[doc(hidden)]
     pub async fn forget_remote_topic(&self, id: &str) -> Result<(), BrokerError> {
-        self.propose_metadata(command(Command::ForgetRemoteTopic(id.to_owned()))).await.map(drop)
+        self.propose_command(command(Command::ForgetRemoteTopic(id.to_owned()))).await.map(drop)
     }
 }

@@ -83,7 +83,7 @@ impl Node {
         }
         let count = topic_ids.len();
         let expire = Command::ForgetTopics(ForgetTopics { topic_ids });
-        match self.propose_metadata(command(expire)).await {
+        match self.propose_command(command(expire)).await {
             Ok(_) => tracing::debug!(count, "expired the tombstones of deleted topics"),
             Err(error) => tracing::debug!(%error, "cannot expire the tombstones of deleted topics"),
         }

@@ -80,7 +80,7 @@ impl Node {
         let saved = self.run_blocking(move || node.inner.membership.joined.save(joined)).await;
         saved.map_err(|error| BrokerError::Internal(error.to_string()))?;
         let recover = RecoverMetadata { node_id: self.id(), id_floor, highest_node_id };
-        self.propose_metadata(command(Command::RecoverMetadata(recover))).await.map(drop)
+        self.propose_command(command(Command::RecoverMetadata(recover))).await.map(drop)
     }
 
     /// Replaces this node's metadata replica if a recovery elsewhere has assigned it a newer one.

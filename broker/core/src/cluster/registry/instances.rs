@@ -28,7 +28,7 @@ impl Node {
         self.shared_member_view()?;
         let instance = validate_instance(instance)?;
         let grant = GrantLease { instance: Some(instance.clone()) };
-        self.propose_metadata(command(Command::GrantLease(grant))).await?;
+        self.propose_command(command(Command::GrantLease(grant))).await?;
         Ok(instance)
     }
 
@@ -42,7 +42,7 @@ impl Node {
         check_instance_key(&service, &id)?;
         let ended = EndedLease { service, id, granted_index: 0 };
         let end = EndLeases { leases: vec![ended] };
-        self.propose_metadata(command(Command::EndLeases(end))).await.map(drop)
+        self.propose_command(command(Command::EndLeases(end))).await.map(drop)
     }
 
     /// Deregisters an instance, unless its registration has been replaced or removed.
@@ -57,7 +57,7 @@ impl Node {
         let (service, id) = (instance.service.clone(), instance.id.clone());
         let ended = EndedLease { service, id, granted_index: lease.granted_index };
         let end = EndLeases { leases: vec![ended] };
-        self.propose_metadata(command(Command::EndLeases(end))).await.map(drop)
+        self.propose_command(command(Command::EndLeases(end))).await.map(drop)
     }
 
     /// Renews the lease of an instance; `NotLeader` unless this node leads the metadata group.
@@ -115,7 +115,7 @@ impl Node {
         let expired: Vec<String> =
             leases.iter().map(|lease| format!("{}/{}", lease.service, lease.id)).collect();
         let end = EndLeases { leases };
-        self.propose_metadata(command(Command::EndLeases(end))).await?;
+        self.propose_command(command(Command::EndLeases(end))).await?;
         for instance in expired {
             tracing::info!(instance, "a service instance did not renew its lease");
         }

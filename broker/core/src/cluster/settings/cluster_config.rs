@@ -29,7 +29,7 @@ pub fn check_key_level(key: &str, level: u32) -> Result<(), BrokerError> {
         return Ok(());
     }
     let why = feature_level_message("this setting", CLUSTER_CONFIG_LEVEL, level);
-    Err(BrokerError::InvalidArgument { field: Argument::TopicConfig.with_value(key), why })
+    Err(Argument::TopicConfig.error_for(key, why))
 }
 
 /// The keys that are set, by subscription. Cheap to clone.
@@ -63,10 +63,9 @@ impl ClusterConfig {
         let current = self.0.get(name);
         let is_new = current.is_none() && name != BROKERS && !set.is_empty();
         if is_new && self.subscriptions().count() >= SUBSCRIPTIONS_MAX {
-            return Err(BrokerError::InvalidArgument {
-                field: Argument::TopicConfig.name().to_owned(),
-                why: format!("at most {SUBSCRIPTIONS_MAX} client metrics subscriptions can exist"),
-            });
+            return Err(Argument::TopicConfig.error(format!(
+                "at most {SUBSCRIPTIONS_MAX} client metrics subscriptions can exist"
+            )));
         }
         let values = changed(current.unwrap_or(&BTreeMap::new()), set, unset);
         let all = Arc::make_mut(&mut self.0);

@@ -214,7 +214,7 @@ impl Key {
 }
 
 fn invalid(key: &str, why: String) -> BrokerError {
-    BrokerError::InvalidArgument { field: Argument::TopicConfig.with_value(excerpt(key)), why }
+    Argument::TopicConfig.error_for(excerpt(key), why)
 }
 
 /// Returns the feature level at which all nodes know a change's keys.

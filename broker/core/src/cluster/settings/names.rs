@@ -28,7 +28,7 @@ pub fn check_topic_name(name: &str) -> Result<(), BrokerError> {
     } else {
         return Ok(());
     };
-    Err(BrokerError::InvalidArgument { field: Argument::TopicName.with_value(excerpt(name)), why })
+    Err(Argument::TopicName.error_for(excerpt(name), why))
 }
 
 #[cfg(test)]

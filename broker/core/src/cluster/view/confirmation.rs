@@ -10,6 +10,7 @@ use std::time::Duration;
 use highwater_proto::internal::GetMembersRequest;
 use highwater_proto::v1::AuthState;
 
+use crate::backoff::Backoff;
 use crate::cluster::METADATA_GROUP;
 use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, REQUEST_TIMEOUT, RetryMode};
 use crate::cluster::membership::majority::GET_MEMBERS_LEVEL;
@@ -18,9 +19,8 @@ use crate::error::BrokerError;
 
 /// Number of renewals per `age_max`.
 const RENEWALS: u32 = 10;
-/// The first and the longest interval between background attempts while they fail.
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_millis(400);
+/// The backoff between background attempts while they fail.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 
 impl Node {
     /// Returns a retriable error if this node's users and permissions may be too stale to serve
@@ -125,7 +125,8 @@ impl Node {
     pub(crate) async fn confirmation_loop(self) {
         let interval = self.inner.confirmation.policy.age_max / RENEWALS;
         let work = async {
-            let (mut backoff, mut has_warned) = (BACKOFF_MIN, false);
+            let mut backoff = BACKOFF;
+            let mut has_warned = false;
             loop {
                 if self.try_confirm().await.is_some() {
                     if std::mem::take(&mut has_warned) {
@@ -133,7 +134,7 @@ impl Node {
                             "users and permissions are confirmed; serving clients again"
                         );
                     }
-                    backoff = BACKOFF_MIN;
+                    backoff.reset();
                     tokio::time::sleep(interval).await;
                     continue;
                 }
@@ -142,8 +143,7 @@ impl Node {
                     tracing::warn!("{why}");
                     has_warned = true;
                 }
-                tokio::time::sleep(backoff).await;
-                backoff = (backoff * 2).min(BACKOFF_MAX);
+                tokio::time::sleep(backoff.next_delay()).await;
             }
         };
         tokio::select! {

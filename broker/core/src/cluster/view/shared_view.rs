@@ -102,6 +102,11 @@ impl SharedView {
         self.group_configs.keys()
     }
 
+    /// Pairs a Raft group with its leader, for [`crate::cluster::fan_out()`].
+    pub fn with_leader(&self, group: GroupId) -> Option<(NodeId, GroupId)> {
+        self.leaders.get(&group).map(|(leader, _)| (*leader, group))
+    }
+
     /// Returns how many partitions a node leads.
     pub fn led_by(&self, node: NodeId) -> usize {
         self.leader_counts.get(&node).copied().unwrap_or(0)

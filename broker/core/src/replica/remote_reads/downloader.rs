@@ -21,6 +21,7 @@ use super::files::CacheDirectory;
 use super::flights::{Flights, unavailable};
 use super::offset_lru::OffsetLru;
 use crate::env::{Clock, Tasks};
+use crate::log_throttle::LogThrottle;
 use crate::metrics::Metrics;
 
 /// Maximum concurrent requests to the store.
@@ -69,7 +70,7 @@ pub(crate) struct Downloader {
     pub(super) demanded_bytes: Arc<Semaphore>,
     pub(super) read_ahead_bytes: Arc<Semaphore>,
     requests: Semaphore,
-    next_warning_at: Mutex<Duration>,
+    warnings: LogThrottle,
 }
 
 impl Downloader {
@@ -78,6 +79,7 @@ impl Downloader {
         let directory = CacheDirectory::new(Arc::clone(&config.disk), config.data_dir.clone());
         let downloader = Arc::new(Self {
             ranges: RangeCache::new(directory, config.cache_bytes),
+            warnings: LogThrottle::with_interval(Arc::clone(&config.clock), WARNING_INTERVAL),
             config,
             next_log: AtomicU64::new(0),
             manifests: Mutex::new(OffsetLru::new(MANIFEST_BYTES_MAX)),
@@ -89,7 +91,6 @@ impl Downloader {
             demanded_bytes: Arc::new(Semaphore::new(DEMANDED_BYTES_MAX)),
             read_ahead_bytes: Arc::new(Semaphore::new(READ_AHEAD_BYTES_MAX)),
             requests: Semaphore::new(DOWNLOADS_MAX),
-            next_warning_at: Mutex::default(),
         });
         downloader.spawn(Arc::clone(&downloader).maintain());
         downloader
@@ -151,10 +152,8 @@ impl Downloader {
     /// Counts and logs a failure that affects a reader.
     pub(super) fn record_failure(&self, group: u64, error: &StoreError) {
         self.config.metrics.remote_download_failed();
-        let (now, mut next_at) = (self.config.clock.monotonic(), self.next_warning_at.lock());
-        if now >= *next_at {
-            *next_at = now + WARNING_INTERVAL;
-            tracing::warn!(group, %error, "cannot read from remote storage; will retry");
-        }
+        self.warnings.log(|times| {
+            tracing::warn!(group, %error, times, "cannot read from remote storage; will retry");
+        });
     }
 }

@@ -17,6 +17,7 @@ use super::cache::Hit;
 use super::downloader::Downloader;
 use super::flights::{Flight, Reporter, unavailable};
 use super::range::{ObjectRange, RANGE_BYTES, ReadRequest, ranges_from};
+use crate::backoff::Backoff;
 use crate::error::BrokerError;
 use crate::replica::RemotePointer;
 use crate::replica::core::ReplicaView;
@@ -32,8 +33,7 @@ pub(super) const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(2);
 /// For how long a failed download is retried. Meanwhile its readers get the error without waiting,
 /// so they do not hold up their other partitions.
 const RETRY_TIME: Duration = Duration::from_secs(30);
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// The longest that a range stays pinned for a reader that is waiting, or is yet to reach it.
 const DEMAND_PIN_TIME: Duration = Duration::from_secs(1);
 const READ_AHEAD_PIN_TIME: Duration = Duration::from_secs(5);
@@ -108,14 +108,14 @@ impl RemoteLog {
     }
 
     async fn serve_demand(self, offset: u64, reporter: Reporter<(LogId, u64), ()>) {
-        let (give_up_at, mut backoff) = (self.now() + RETRY_TIME, BACKOFF_MIN);
+        let give_up_at = self.now() + RETRY_TIME;
+        let mut backoff = BACKOFF;
         while let Err(error) = self.within(WAIT_MAX, self.load(offset)).await {
             reporter.report(Err(error));
             if self.now() >= give_up_at {
                 return;
             }
-            tokio::time::sleep(backoff).await;
-            backoff = BACKOFF_MAX.min(2 * backoff);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
         reporter.report(Ok(()));
     }

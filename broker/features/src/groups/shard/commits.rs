@@ -182,20 +182,13 @@ fn select_owned(
 }
 
 pub(super) fn check_offset(offset: i64, metadata: &str) -> Result<(), BrokerError> {
-    let invalid_argument = |field: &str, why: String| {
-        Err(BrokerError::InvalidArgument { field: field.to_owned(), why })
-    };
     if offset < 0 {
-        return invalid_argument(
-            "offset",
-            format!("{offset} is not a valid offset: offsets start at 0"),
-        );
+        let why = format!("{offset} is not a valid offset: offsets start at 0");
+        return Err(BrokerError::InvalidArgument { field: "offset".to_owned(), why });
     }
     if metadata.len() > METADATA_BYTES_MAX {
-        return invalid_argument(
-            Argument::OffsetMetadata.name(),
-            format!("must be at most {METADATA_BYTES_MAX} bytes"),
-        );
+        let why = format!("must be at most {METADATA_BYTES_MAX} bytes");
+        return Err(Argument::OffsetMetadata.error(why));
     }
     Ok(())
 }

@@ -37,7 +37,7 @@ impl Shard {
     ) -> Result<ShareHeartbeatResponse, MemberError> {
         if request.epoch == JOIN_EPOCH {
             self.create_share_group(name).map_err(|error| match error {
-                BrokerError::Overloaded { .. } => MemberError::Rejected(JoinRejection::Full(error)),
+                error if error.is_at_limit() => MemberError::Rejected(JoinRejection::Full(error)),
                 error => error.into(),
             })?;
         }
@@ -55,7 +55,8 @@ impl Shard {
 
     fn missing_share_group(&self, name: &str) -> BrokerError {
         match self.groups.contains_key(name) {
-            true => wrong_type(format!("'{name}' is a consumer group, not a share group")),
+            true => Argument::GroupType
+                .error(format!("'{name}' is a consumer group, not a share group")),
             false => BrokerError::UnknownGroup { group: name.to_owned() },
         }
     }
@@ -84,7 +85,7 @@ impl Shard {
         if !self.share_groups.contains_key(name) {
             return Ok(());
         }
-        Err(wrong_type(format!(
+        Err(Argument::GroupType.error(format!(
             "'{name}' is a share group, not a consumer group; 'broker-cli queue list' shows its queues"
         )))
     }
@@ -104,8 +105,4 @@ impl Shard {
             group.tick(name, now, session_timeout, &mut self.output.records);
         }
     }
-}
-
-fn wrong_type(why: String) -> BrokerError {
-    BrokerError::InvalidArgument { field: Argument::GroupType.name().to_owned(), why }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{Backoff, Progress};
+use super::{BACKOFF, Progress};
 use crate::cluster::MirroredTopic;
 use crate::error::BrokerError;
 use crate::mirrors::source::TopicPartition;
@@ -125,14 +125,14 @@ impl Destination {
 
     /// Makes a new log reject clients, even if the source cannot be reached.
     pub(super) async fn claim_log(self: Arc<Self>) {
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         while self.is_active() {
             let result = self.claim_if_empty().await;
             self.report_write(result.as_ref().err());
             if result.is_ok() {
                 return;
             }
-            tokio::time::sleep(backoff.after_failure()).await;
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

@@ -11,7 +11,8 @@ use super::appends::AppendUnit;
 use super::partition::STEP_WRITES_MAX;
 use super::router::{Context, Route};
 use super::slots::{self, Exchange, Slot};
-use super::{Backoff, FETCHED_BYTES_MAX, Need};
+use super::{BACKOFF, FETCHED_BYTES_MAX, Need};
+use crate::backoff::Backoff;
 use crate::mirrors::source::{
     BrokerId, EpochQuery, FetchConnection, FetchPosition, FetchRequest, Fetched, LogBound,
     SourceError, SourceErrorKind, SourceResult,
@@ -54,21 +55,21 @@ impl Fetcher {
             slots: Vec::new(),
             in_flight: Arc::new(Semaphore::new(RESPONSES_IN_FLIGHT_MAX)),
             fetch_bytes: FETCH_BYTES_MAX,
-            backoff: Backoff::default(),
+            backoff: BACKOFF,
         }
     }
 
     pub(super) async fn run(mut self) {
         loop {
             let Err(error) = self.use_connection().await;
-            if self.backoff.failures == 0 {
+            if self.backoff.failures() == 0 {
                 let (mirror, broker) = (&self.context.mirror, self.broker);
                 tracing::warn!(%mirror, broker, %error, "cannot fetch from the source; retrying");
             }
             self.maintain_slots();
             self.slots.iter_mut().for_each(|slot| slot.on_disconnect(&error.message));
             self.context.stale_routes.notify_one();
-            tokio::time::sleep(self.backoff.after_failure()).await;
+            tokio::time::sleep(self.backoff.next_delay()).await;
         }
     }
 
@@ -156,7 +157,7 @@ impl Fetcher {
             });
         let is_joining = self.slots.iter().any(Slot::is_opening);
         if partitions.is_empty() {
-            tokio::time::sleep(if is_joining { SHORT_WAIT } else { Backoff::MIN }).await;
+            tokio::time::sleep(if is_joining { SHORT_WAIT } else { BACKOFF.delay_after(1) }).await;
             return Ok(());
         }
         let request = FetchRequest {
@@ -171,7 +172,7 @@ impl Fetcher {
         let memory = acquire(&self.context.copier.memory, bytes.min(FETCHED_BYTES_MAX)).await;
         let results = connection.finish_fetch(&request).await?;
         debug_assert!(results.is_empty() || results.len() == indexes.len());
-        self.backoff = Backoff::default();
+        self.backoff.reset();
         let record_bytes: usize = results.iter().flatten().map(|it| it.records.len()).sum();
         let exchange = Exchange {
             sent_ms,

@@ -30,12 +30,15 @@ use self::destination::Destination;
 use self::host::{Host, NodeHost};
 pub use self::partition::{Need, PartitionCopy, Progress, Step};
 use super::source::Sources;
+use crate::backoff::Backoff;
 use crate::cluster::{GroupId, MirrorView, MirroredTopic, Node};
 use crate::env::{Clock, Tasks};
 use crate::replica::PartitionHandle;
 
 /// The memory of a node's fetch responses, from their arrival until their batches are committed.
 const FETCHED_BYTES_MAX: usize = 32 << 20;
+/// The backoff after a failure of a partition, a connection or a metadata request.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(3_200));
 
 type Destinations = Vec<Arc<Destination>>;
 
@@ -177,22 +180,5 @@ async fn until_closed<T>(mut channel: watch::Receiver<T>, work: impl Future<Outp
         biased;
         () = async { while channel.changed().await.is_ok() {} } => {}
         () = work => {}
-    }
-}
-
-/// The delay before the next attempt, which doubles after each failure.
-#[derive(Debug, Default)]
-struct Backoff {
-    failures: u32,
-}
-
-impl Backoff {
-    const MIN: Duration = Duration::from_millis(100);
-    const DOUBLINGS_MAX: u32 = 5;
-
-    fn after_failure(&mut self) -> Duration {
-        let delay = Self::MIN * (1 << self.failures);
-        self.failures = (self.failures + 1).min(Self::DOUBLINGS_MAX);
-        delay
     }
 }

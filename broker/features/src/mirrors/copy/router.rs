@@ -8,7 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use super::destination::Destination;
 use super::fetcher::Fetcher;
-use super::{Backoff, Copier, Destinations, assign, until_closed};
+use super::{BACKOFF, Copier, Destinations, assign, until_closed};
 use crate::mirrors::source::{BrokerId, SourceCluster, SourceLeader, SourceMetadata};
 
 /// The bounds on the interval between requests for the source's metadata. Highwater accepts a
@@ -69,7 +69,7 @@ struct Router {
 
 impl Router {
     async fn run(mut self) {
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             let destinations = self.destinations.borrow_and_update().clone();
             let names = topic_names(&destinations);
@@ -77,10 +77,10 @@ impl Router {
             let problem = refreshed.map(|it| self.metadata = it).err().map(|error| error.message);
             let is_complete = self.route(destinations, problem.as_deref());
             let (wait_min, wait_max) = match (problem, is_complete) {
-                (Some(_), _) => (backoff.after_failure(), Duration::ZERO),
-                (None, false) => (REFRESH_INTERVAL_MIN, backoff.after_failure()),
+                (Some(_), _) => (backoff.next_delay(), Duration::ZERO),
+                (None, false) => (REFRESH_INTERVAL_MIN, backoff.next_delay()),
                 (None, true) => {
-                    backoff = Backoff::default();
+                    backoff.reset();
                     (REFRESH_INTERVAL_MIN, REFRESH_INTERVAL_MAX)
                 }
             };

@@ -9,7 +9,8 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::appends::AppendUnit;
 use super::router::{Context, Route};
-use super::{Backoff, Need, PartitionCopy, Progress, Step};
+use super::{BACKOFF, Need, PartitionCopy, Progress, Step};
+use crate::backoff::Backoff;
 use crate::error::BrokerError;
 use crate::mirrors::source::{Fetched, SourceResult};
 use crate::replica::MirrorPosition;
@@ -54,12 +55,7 @@ pub(super) fn reroute(slots: Vec<Slot>, routes: &[Route]) -> Vec<Slot> {
             if let Stage::Open { copy, .. } = &mut stage {
                 copy.on_leader_change();
             }
-            Slot {
-                route: route.clone(),
-                stage,
-                backoff: Backoff::default(),
-                retry_at: Duration::ZERO,
-            }
+            Slot { route: route.clone(), stage, backoff: BACKOFF, retry_at: Duration::ZERO }
         }
     };
     routes.iter().map(slot).collect()
@@ -92,8 +88,7 @@ impl Slot {
                 }
                 failed => {
                     destination.report_write(failed.ok().and_then(Result::err).as_ref());
-                    (self.stage, self.retry_at) =
-                        (Stage::Closed, now + self.backoff.after_failure());
+                    (self.stage, self.retry_at) = (Stage::Closed, now + self.backoff.next_delay());
                 }
             },
             Stage::Open { has_failed_write, .. } if has_failed_write.load(Ordering::Relaxed) => {
@@ -128,10 +123,10 @@ impl Slot {
             copy.progress().source_high_watermark.and(Some(self.route.source_leader_epoch));
         destination.report(Progress { source_leader_epoch, ..copy.progress().clone() }, now);
         if copy.take_error() {
-            self.retry_at = now + self.backoff.after_failure();
+            self.retry_at = now + self.backoff.next_delay();
             context.stale_routes.notify_one();
         } else if copy.progress().source_high_watermark.is_some() {
-            self.backoff = Backoff::default();
+            self.backoff.reset();
         }
     }
 

@@ -12,6 +12,7 @@ use super::queue::{Durability, Queue};
 use super::stamp::Stamp;
 use super::suspects::LOST_WORKERS_MAX;
 use super::{GRACE_PERIOD, LOCK_RELIANCE};
+use crate::backoff::Backoff;
 use crate::cluster::{OnFailure, QUEUE_DELAYS, QueueOrder};
 
 /// Longer reasons are shortened.
@@ -220,8 +221,8 @@ impl Queue {
         let failures = self.failures(offset).saturating_add(1);
         let (delay, reason) = match failure {
             Failure::Retried { delay, reason } => {
-                let backoff = settings.backoff.saturating_mul(1 << (failures - 1).min(31));
-                (delay.unwrap_or(backoff.min(settings.backoff_max)), reason)
+                let backoff = Backoff::new(settings.backoff, settings.backoff_max);
+                (delay.unwrap_or(backoff.delay_after(failures)), reason)
             }
             Failure::Rejected { reason } => (Duration::ZERO, reason),
             Failure::LockExpired { .. } => (Duration::ZERO, "the lock expired"),

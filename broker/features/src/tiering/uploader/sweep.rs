@@ -9,7 +9,7 @@ use highwater_remote::format::{Kind, Name};
 
 use super::{Summary, Uploader};
 use crate::replica::RemotePointer;
-use crate::tiering::{TieringError, backoff, generations};
+use crate::tiering::{BACKOFF, TieringError, generations};
 
 /// The deletions that an uploader has yet to make.
 #[derive(Default)]
@@ -85,7 +85,7 @@ impl Uploader {
             tracing::debug!(directory = self.directory.path, %error, "a sweep failed");
             self.directory.metrics.tiering_failed();
             self.sweep.failures = self.sweep.failures.saturating_add(1);
-            self.sweep.list_by(self.host.now() + backoff(self.sweep.failures));
+            self.sweep.list_by(self.host.now() + BACKOFF.delay_after(self.sweep.failures));
         } else {
             self.sweep.failures = 0;
         }

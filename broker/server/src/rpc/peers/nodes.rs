@@ -169,7 +169,7 @@ impl NodeService {
             return Ok(Response::new(internal::ProposeMetadataResponse { outcome }));
         }
         let outcome = match required(request.into_inner().command, "command") {
-            Ok(command) => self.node().propose_metadata_here(command).await,
+            Ok(command) => self.node().propose_command_here(command).await,
             Err(error) => Err(error),
         };
         respond(outcome.map(|outcome| internal::ProposeMetadataResponse { outcome: Some(outcome) }))

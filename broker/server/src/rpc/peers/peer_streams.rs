@@ -26,6 +26,7 @@ use super::batches::{batch_bytes, by_stream, split};
 use super::dial::Dialer;
 use super::inline_executor::InlineExecutor;
 use super::probe::ProbeError;
+use crate::backoff::Backoff;
 use crate::cluster::NodeId;
 use crate::cluster::peer::{PeerEvents, PeerStreams, stream_of};
 use crate::env::Tasks;
@@ -42,8 +43,8 @@ const QUEUED_BYTES_MAX: u64 = 64 << 20;
 /// and written on the runtime, while its worker continues.
 const INLINE_BYTES_MAX: u64 = 32 << 10;
 
-/// The initial and maximum reconnect backoff.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// The reconnect backoff.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// The handshake timeout.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
@@ -228,8 +229,7 @@ impl Connection {
             return;
         };
         let Some(events) = events else { return };
-        let (first, longest) = BACKOFF;
-        let mut backoff = first;
+        let mut backoff = BACKOFF;
         let mut last_error = String::new();
         loop {
             let outcome = self.exchange(events.as_ref(), &mut backoff).await;
@@ -249,8 +249,7 @@ impl Connection {
                 );
                 last_error = why;
             }
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(longest);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 
@@ -296,11 +295,7 @@ impl Connection {
     }
 
     /// Opens all streams, and runs them until one ends.
-    async fn exchange(
-        &self,
-        events: &dyn PeerEvents,
-        backoff: &mut Duration,
-    ) -> Result<(), String> {
+    async fn exchange(&self, events: &dyn PeerEvents, backoff: &mut Backoff) -> Result<(), String> {
         let queued_bytes = Arc::default();
         // One attempt is enough to find out that the peer is down.
         let first = self.open(events, &queued_bytes).await?;
@@ -314,7 +309,7 @@ impl Connection {
         }
         *self.slot.write() = Some(senders.into());
         tracing::info!(node = self.node, address = self.address, "stream to a peer established");
-        *backoff = BACKOFF.0;
+        backoff.reset();
         select_all(ends).await.0
     }
 }

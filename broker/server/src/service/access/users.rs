@@ -15,13 +15,10 @@ use crate::access::rights::{self, Operation};
 use crate::access::{
     Access, Principal, Quotas, Resource, Right, check_password_user_name, check_user_name, secrets,
 };
-use crate::error::BrokerError;
+use crate::error::{Argument, BrokerError};
 use crate::service::authorizer::audit::qualified;
 use crate::service::error::invalid;
 use crate::service::run_blocking;
-
-/// The `field` of the error for a SCRAM credential that cannot be stored.
-pub(crate) const INVALID_CREDENTIAL: &str = "scram";
 
 /// The iteration counts that Kafka accepts for SCRAM.
 const ITERATIONS: RangeInclusive<u32> = 4_096..=16_384;
@@ -110,9 +107,11 @@ impl AccessService {
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         check_password_user_name(name)
-            .map_err(|error| invalid(INVALID_CREDENTIAL, error.to_string()))?;
+            .map_err(|error| Argument::InvalidCredential.error(error.to_string()))?;
         if !set.iter().all(|it| ITERATIONS.contains(&it.iterations) && !it.salt.is_empty()) {
-            return Err(invalid(INVALID_CREDENTIAL, "needs a salt and 4096 to 16384 iterations"));
+            return Err(
+                Argument::InvalidCredential.error("needs a salt and 4096 to 16384 iterations")
+            );
         }
         let change = if set.is_empty() { "a password removed" } else { "new password" };
         let must_exist = self.authorizer.access().knows_user(name);

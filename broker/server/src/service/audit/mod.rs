@@ -18,8 +18,9 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::Node;
 use crate::env::Clock;
 use crate::error::BrokerError;
+use crate::log_throttle::LogThrottle;
 use crate::metrics::Metrics;
-use crate::net::{ByteBudget, LogThrottle, wait_until_set};
+use crate::net::{ByteBudget, wait_until_set};
 
 /// The retention of the audit topic: 90 days.
 const RETENTION_MS: &str = "7776000000";
@@ -161,7 +162,8 @@ impl AuditWriter {
         }
         let nodes = u32::try_from(view.nodes.len()).unwrap_or(u32::MAX);
         let config = [("retention.ms".to_owned(), RETENTION_MS.to_owned())].into();
-        match self.node.create_topic(AUDIT_TOPIC, 1, nodes.min(REPLICAS_MAX), config).await {
+        let replicas = nodes.min(REPLICAS_MAX);
+        match self.node.create_assigned_topic(AUDIT_TOPIC, 1, replicas, Vec::new(), config).await {
             // `TopicExists` means that another node created it first.
             Ok(_) | Err(BrokerError::TopicExists { .. }) => Ok(()),
             Err(error) => Err(error),

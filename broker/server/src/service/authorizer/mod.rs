@@ -18,8 +18,8 @@ use self::audit_queue::AuditQueue;
 use crate::cluster::Node;
 use crate::config::Config;
 use crate::env::Clock;
+use crate::log_throttle::LogThrottle;
 use crate::metrics::Metrics;
-use crate::net::LogThrottle;
 
 /// Decides what a principal may do from this node's metadata, and audits the decisions.
 pub(crate) struct Authorizer {

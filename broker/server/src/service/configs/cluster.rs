@@ -87,7 +87,7 @@ impl ConfigService {
             BROKERS => "settings of all brokers".to_owned(),
             name => format!("client metrics subscription '{name}'"),
         };
-        node.propose_metadata(command(Command::SetClusterConfig(change))).await?;
+        node.propose_command(command(Command::SetClusterConfig(change))).await?;
         self.authorizer.audit_change(principal, subject, description);
         Ok(())
     }
@@ -144,9 +144,9 @@ fn to_command(
 
 /// Returns the stored form of a valid value. The errors map to the codes that Kafka returns.
 fn normalize(key: &str, kind: ValueKind, value: &str) -> Result<String, BrokerError> {
-    let invalid = |expected: &str| BrokerError::InvalidArgument {
-        field: Argument::TopicConfig.with_value(key),
-        why: format!("'{}' is not valid; expected {expected}", excerpt(value)),
+    let invalid = |expected: &str| {
+        Argument::TopicConfig
+            .error_for(key, format!("'{}' is not valid; expected {expected}", excerpt(value)))
     };
     if value.len() > VALUE_BYTES_MAX {
         return Err(invalid(&format!("at most {VALUE_BYTES_MAX} bytes")));

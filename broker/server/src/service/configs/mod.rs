@@ -265,10 +265,8 @@ impl ListChange {
     }
 
     fn not_a_list(&self) -> BrokerError {
-        BrokerError::InvalidArgument {
-            field: Argument::TopicConfig.with_value(&self.key),
-            why: "is not a list, so items cannot be appended or subtracted".to_owned(),
-        }
+        Argument::TopicConfig
+            .error_for(&self.key, "is not a list, so items cannot be appended or subtracted")
     }
 }
 

@@ -85,5 +85,5 @@ impl ConfigService {
 
 fn invalid_rate(key: &str) -> BrokerError {
     let why = "must be set to a number of bytes per second, 0 or more".to_owned();
-    BrokerError::InvalidArgument { field: Argument::TopicConfig.with_value(key), why }
+    Argument::TopicConfig.error_for(key, why)
 }

@@ -5,14 +5,11 @@
 //! still in sync. If it is not, or the leader does not respond, it redirects its clients to the
 //! leader.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::join_all;
-use highwater_proto::internal;
-
 use super::ConsumeService;
-use crate::cluster::{GroupId, NodeId};
+use crate::cluster::{GroupId, NodeId, fan_out};
 use crate::replica::PartitionHandle;
 use crate::service::FetchTarget;
 use crate::service::partitions::describe::DescribeFor;
@@ -67,30 +64,25 @@ impl ConsumeService {
     pub(super) async fn in_sync_here(&self, groups: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
         let own = self.node.id();
         let view = self.node.shared_view();
-        let mut by_leader: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
-        for group in groups {
-            if let Some((leader, _)) = view.leaders.get(&group) {
-                by_leader.entry(*leader).or_default().push(group);
-            }
-        }
-        let requests = by_leader.into_iter().map(|(leader, group_ids)| async move {
-            if leader == own {
-                let led = self
-                    .partitions
-                    .led_partitions_here(group_ids.into_iter(), DescribeFor::Health)
-                    .await;
-                return led.into_iter().map(|(group, state)| (group, state.in_sync)).collect();
-            }
-            let Ok(address) = self.node.internal_address_of(leader) else { return Vec::new() };
-            let request = internal::GetPartitionsRequest { group_ids, wants_ends: false };
-            let response = self.calls.get_partitions(&address, request);
-            let Ok(Ok(response)) = tokio::time::timeout(RESPONSE_TIMEOUT, response).await else {
-                return Vec::new();
-            };
-            let states = response.groups.into_iter();
-            states.filter_map(|it| Some((it.group_id, it.partition?.in_sync))).collect()
-        });
-        let states = join_all(requests).await.into_iter().flatten();
+        let routed = groups.into_iter().filter_map(|group| view.with_leader(group));
+        let responses = fan_out(routed, |leader, groups| self.in_sync_sets(leader, groups));
+        let states = responses.await.into_iter().flatten();
         states.filter(|(_, in_sync)| in_sync.contains(&own)).map(|(group, _)| group).collect()
+    }
+
+    /// Returns the in-sync replicas of those of `groups` that `leader` leads.
+    async fn in_sync_sets(
+        &self,
+        leader: NodeId,
+        groups: Vec<GroupId>,
+    ) -> Option<Vec<(GroupId, Vec<NodeId>)>> {
+        let purpose = DescribeFor::Health;
+        if leader == self.node.id() {
+            let led = self.partitions.led_partitions_here(groups.into_iter(), purpose).await;
+            return Some(led.into_iter().map(|(group, state)| (group, state.in_sync)).collect());
+        }
+        let response = self.partitions.partitions_on(leader, groups, purpose, RESPONSE_TIMEOUT);
+        let states = response.await?.groups.into_iter();
+        Some(states.filter_map(|state| Some((state.group_id, state.partition?.in_sync))).collect())
     }
 }

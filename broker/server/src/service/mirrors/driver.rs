@@ -11,15 +11,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::MirrorService;
 use super::target::ClusterTarget;
+use crate::backoff::Backoff;
 use crate::cluster::{MirrorState, MirrorStop, MirrorView, TopicPatterns};
 use crate::error::{BrokerError, MirrorErrorKind};
 use crate::mirrors::{Controller, Promotion, Verdict};
 
 /// The interval between updates of the metrics, and between attempts to finish a stop.
 const TICK: Duration = Duration::from_secs(1);
-/// The first and the longest backoff while a round or a promotion waits.
-const BACKOFF_MIN: Duration = Duration::from_millis(25);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The backoff while a round or a promotion waits.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
 /// How long a promotion watches the source for new records, unless rounds are more frequent.
 const QUIET_PERIOD_MAX: Duration = Duration::from_secs(1);
 
@@ -101,20 +101,21 @@ impl Driver {
     }
 
     async fn run_rounds(&self, service: &MirrorService) {
-        let (mut due, mut backoff) = (Duration::ZERO, BACKOFF_MIN);
+        let mut due = Duration::ZERO;
+        let mut backoff = BACKOFF;
         loop {
             let mut controller = self.controller.lock().await;
             if service.clock.monotonic() >= due {
                 controller.synchronize().await;
-                (due, backoff) = (service.clock.monotonic() + self.interval, BACKOFF_MIN);
+                due = service.clock.monotonic() + self.interval;
+                backoff.reset();
                 self.publish(&controller);
             }
             let is_waiting = controller.poll().await;
             self.publish(&controller);
             drop(controller);
             let until_due = due.saturating_sub(service.clock.monotonic());
-            sleep(if is_waiting { backoff.min(until_due) } else { until_due }).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
+            sleep(if is_waiting { backoff.next_delay().min(until_due) } else { until_due }).await;
         }
     }
 
@@ -196,7 +197,7 @@ impl Driver {
         why: &mut Option<String>,
     ) -> Option<MirrorStop> {
         let mut controller = self.controller.lock().await;
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         loop {
             let verdict = promotion.step(&mut controller).await;
             self.publish(&controller);
@@ -212,8 +213,7 @@ impl Driver {
                 }
                 Verdict::Wait(reason) => {
                     *why = Some(reason);
-                    sleep(backoff).await;
-                    backoff = BACKOFF_MAX.min(backoff * 2);
+                    sleep(backoff.next_delay()).await;
                 }
             }
         }

@@ -1,6 +1,5 @@
 //! Sends a mirror's requests to the leaders that they concern, and serves them there.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -16,7 +15,7 @@ use highwater_proto::v1::{self, position::At};
 use super::switch::selection;
 use super::{DESCRIBE_WAIT_MAX, MirrorService};
 use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, within};
-use crate::cluster::{MirrorState, MirrorView, NodeId};
+use crate::cluster::{MirrorState, MirrorView, NodeId, group_by_node};
 use crate::error::BrokerError;
 use crate::mirrors::target::{Reports, concurrently, partition_report};
 use crate::service::error::{from_peer, invalid};
@@ -70,13 +69,12 @@ impl MirrorService {
         calls: Vec<MirrorPartitionCall>,
         timeout: Duration,
     ) -> Reports {
-        let mut by_leader = BTreeMap::<NodeId, Vec<_>>::new();
-        for call in calls {
+        let routed = calls.into_iter().map(|call| {
             let leader = self.node.leader_of(call.raft_group).filter(|it| self.node.is_alive(*it));
-            by_leader.entry(leader.unwrap_or(self.node.id())).or_default().push(call);
-        }
+            (leader.unwrap_or(self.node.id()), call)
+        });
         let mut requests = Vec::new();
-        for (leader, calls) in by_leader {
+        for (leader, calls) in group_by_node(routed) {
             for chunk in calls.chunks(REQUEST_PARTITIONS_MAX) {
                 let request = Request::Partitions(MirrorPartitionCalls { calls: chunk.to_vec() });
                 requests.push(within(timeout, self.call_node(leader, call_for(request))).boxed());

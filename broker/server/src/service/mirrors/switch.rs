@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::{MirrorService, RETRY_INTERVAL};
 use crate::access::Principal;
-use crate::cluster::forwarding::{REQUEST_TIMEOUT, within};
+use crate::cluster::forwarding::{Deadline, REQUEST_TIMEOUT, RetryMode, within};
 use crate::cluster::{MirrorState, MirrorStop, MirrorView, TopicPatterns};
 use crate::error::BrokerError;
 use crate::mirrors::age_ms;
@@ -69,17 +69,14 @@ impl MirrorService {
         let local = self.find_latest(name).await?;
         if undecided(&local, selected.as_ref())?.is_some() {
             let request = v1::PromoteMirrorRequest { name: name.to_owned(), patterns };
-            let stop = loop {
+            let attempt = || {
                 let request = Request::PreparePromotion(request.clone());
-                match self.call_controller(&local.mirror, request, self.until(decide_by)).await {
-                    Err(error)
-                        if error.is_transient() && self.until(decide_by) > RETRY_INTERVAL => {}
-                    response => {
-                        break response?.stop.ok_or_else(|| invalid("stop", "is missing"))?;
-                    }
-                }
-                sleep(RETRY_INTERVAL).await;
+                self.call_controller(&local.mirror, request, self.until(decide_by))
             };
+            let mode = RetryMode::LongPoll("the mirror's controller");
+            let mut retries = self.node.retries(mode, Some(Deadline::at(&*self.clock, decide_by)));
+            let stop =
+                retries.run(attempt).await?.stop.ok_or_else(|| invalid("stop", "is missing"))?;
             node.stop_mirror(&local.mirror, stop).await?;
             self.audit(principal, name, "promoted", selected.as_ref());
         }

@@ -5,13 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_proto::internal::{GroupRange, MeasureBacklogsRequest};
 use highwater_proto::v1;
 
 use super::PartitionService;
 use super::record_counter::{DeferredBatch, END_READS_MAX, RecordCounter, count_with_deferred};
-use crate::cluster::{GroupId, NodeId};
+use crate::cluster::{GroupId, NodeId, fan_out};
 use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, TRANSACTIONS_LEVEL, Visibility};
 use crate::service::isolation::Isolation;
@@ -84,17 +83,13 @@ impl PartitionService {
         if self.node.feature_level() < TRANSACTIONS_LEVEL {
             return ranges.iter().map(|(_, range)| Some(without_gaps(range))).collect();
         }
-        let mut by_leader: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
-        for (index, (group, _)) in ranges.iter().enumerate() {
-            let leader = match self.node.replica(*group).is_some_and(|it| it.is_leader()) {
-                true => Some(self.node.id()),
-                false => self.node.leader_of(*group).filter(|node| self.node.is_alive(*node)),
-            };
-            if let Some(leader) = leader {
-                by_leader.entry(leader).or_default().push(index);
-            }
-        }
-        let requests = by_leader.into_iter().map(|(leader, indexes)| async move {
+        let leader_of = |group| match self.node.replica(group) {
+            Some(replica) if replica.is_leader() => Some(self.node.id()),
+            _ => self.node.leader_of(group).filter(|node| self.node.is_alive(*node)),
+        };
+        let routed = ranges.iter().enumerate();
+        let routed = routed.filter_map(|(index, (group, _))| Some((leader_of(*group)?, index)));
+        let responses = fan_out(routed, |leader, indexes| async move {
             let to_wire = |index: &usize| {
                 let (group_id, Range { start, end }) = ranges[*index];
                 GroupRange { group_id, start, end }
@@ -104,10 +99,10 @@ impl PartitionService {
                 is_uncommitted: isolation == Isolation::Uncommitted,
             };
             let measured = tokio::time::timeout(RESPONSE_TIMEOUT, self.measure_at(leader, request));
-            (indexes, measured.await.ok().flatten().unwrap_or_default())
+            Some((indexes, measured.await.ok()??))
         });
         let mut backlogs = vec![None; ranges.len()];
-        for (indexes, measured) in join_all(requests).await {
+        for (indexes, measured) in responses.await {
             for (index, backlog) in indexes.into_iter().zip(measured) {
                 backlogs[index] = backlog.is_known.then_some(backlog);
             }

@@ -2,7 +2,7 @@
 //!
 //! All nodes are queried concurrently, with a short timeout.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,9 @@ use highwater_proto::{internal, v1};
 use super::PartitionService;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::complete;
-use crate::cluster::{GroupId, METADATA_GROUP, NodeId, PartitionView, SharedView, TopicView};
+use crate::cluster::{
+    GroupId, METADATA_GROUP, NodeId, PartitionView, SharedView, TopicView, fan_out,
+};
 use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, PartitionStatus};
 use crate::service::wire_offset;
@@ -160,32 +162,27 @@ impl PartitionService {
     ) -> HashMap<GroupId, GroupState> {
         let own = self.node.id();
         let mut states: HashMap<GroupId, GroupState> = HashMap::new();
-        let mut by_node: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
-        for placement in placements {
-            for (_, node) in placement.replicas.iter().filter(|(_, node)| *node != own) {
-                by_node.entry(*node).or_default().push(placement.group);
-            }
-        }
         let wanted: HashSet<GroupId> = placements.iter().map(|placement| placement.group).collect();
         for (group, replica) in self.node.quarantined_replicas() {
             if wanted.contains(&group) {
                 states.entry(group).or_default().quarantined.push(replica);
             }
         }
-        let alive = by_node.into_iter().filter(|(node, _)| self.node.is_alive(*node));
-        let requests = alive.map(|(node, group_ids)| async move {
-            let address = self.node.internal_address_of(node).ok()?;
-            let wants_ends = purpose == DescribeFor::EndOffsets;
-            let request = internal::GetPartitionsRequest { group_ids, wants_ends };
-            let response = self.calls.get_partitions(&address, request);
-            Some((node, tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?))
+        let replicas = placements.iter().flat_map(|placement| {
+            placement.replicas.iter().map(|(_, node)| (*node, placement.group))
+        });
+        let responses = fan_out(replicas, |node, groups| async move {
+            if node == own || !self.node.is_alive(node) {
+                return None;
+            }
+            Some((node, self.partitions_on(node, groups, purpose, RESPONSE_TIMEOUT).await?))
         });
         let own = self.led_partitions_here(wanted.iter().copied(), purpose);
-        let (own, responses) = futures::join!(own, join_all(requests));
+        let (own, responses) = futures::join!(own, responses);
         for (group, led) in own {
             states.entry(group).or_default().led = Some(led);
         }
-        for (node, response) in responses.into_iter().flatten() {
+        for (node, response) in responses {
             for state in response.groups {
                 // If two nodes claim to lead, trust the one that the metadata lists.
                 if view.leaders.get(&state.group_id).is_some_and(|(leader, _)| *leader == node) {
@@ -207,16 +204,28 @@ impl PartitionService {
         let view = self.node.shared_view();
         let others = view.nodes.keys().filter(|node| **node != self.node.id());
         let requests = others.filter(|node| self.node.is_alive(**node)).map(|node| async move {
-            let address = self.node.internal_address_of(*node).ok()?;
-            let group_ids = vec![METADATA_GROUP];
-            let request = internal::GetPartitionsRequest { group_ids, wants_ends: false };
-            let response = self.calls.get_partitions(&address, request);
-            let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
+            let groups = vec![METADATA_GROUP];
+            let response =
+                self.partitions_on(*node, groups, DescribeFor::Health, RESPONSE_TIMEOUT).await?;
             Some(response.quarantined.into_iter().filter_map(|it| it.replica))
         });
         let own = self.node.quarantined_replicas().into_iter();
         let own = own.filter(|(group, _)| *group == METADATA_GROUP).map(|(_, replica)| replica);
         own.chain(join_all(requests).await.into_iter().flatten().flatten()).collect()
+    }
+
+    /// Returns another node's report on these Raft groups, unless it fails to respond in time.
+    pub(in crate::service) async fn partitions_on(
+        &self,
+        node: NodeId,
+        group_ids: Vec<GroupId>,
+        purpose: DescribeFor,
+        timeout: Duration,
+    ) -> Option<internal::GetPartitionsResponse> {
+        let address = self.node.internal_address_of(node).ok()?;
+        let wants_ends = purpose == DescribeFor::EndOffsets;
+        let request = internal::GetPartitionsRequest { group_ids, wants_ends };
+        tokio::time::timeout(timeout, self.calls.get_partitions(&address, request)).await.ok()?.ok()
     }
 
     /// Returns the state of those of `groups` that this node leads. For end offsets, it omits the

@@ -2,14 +2,12 @@
 //!
 //! This module finds the log start offsets; the coordinator stores the new committed offsets.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
-use futures::future::join_all;
-use highwater_proto::internal::GetPartitionsRequest;
-
 use super::PartitionService;
-use crate::cluster::{GroupId, NodeId};
+use super::describe::DescribeFor;
+use crate::cluster::{GroupId, fan_out};
 use crate::groups::{AssignedPartition, OwnedPartition};
 use crate::service::wire_offset;
 
@@ -49,24 +47,20 @@ impl PartitionService {
     async fn log_starts(&self, groups: impl Iterator<Item = GroupId>) -> HashMap<GroupId, i64> {
         let view = self.node.shared_view();
         let mut starts = HashMap::new();
-        let mut elsewhere: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+        let mut elsewhere = Vec::new();
         for group in groups {
             if let Some(replica) = self.node.replica(group) {
                 starts.insert(group, wire_offset(replica.log_start_offset()));
-            } else if let Some((leader, _)) = view.leaders.get(&group) {
-                elsewhere.entry(*leader).or_default().push(group);
+            } else if let Some((leader, _)) = view.leaders.get(&group)
+                && self.node.is_alive(*leader)
+            {
+                elsewhere.push((*leader, group));
             }
         }
-        let alive = elsewhere.into_iter().filter(|(node, _)| self.node.is_alive(*node));
-        let requests = alive.map(|(node, group_ids)| async move {
-            let address = self.node.internal_address_of(node).ok()?;
-            let request = GetPartitionsRequest { group_ids, wants_ends: false };
-            let response = self.calls.get_partitions(&address, request);
-            tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()
+        let responses = fan_out(elsewhere, |leader, groups| {
+            self.partitions_on(leader, groups, DescribeFor::Health, RESPONSE_TIMEOUT)
         });
-        for state in
-            join_all(requests).await.into_iter().flatten().flat_map(|response| response.groups)
-        {
+        for state in responses.await.into_iter().flat_map(|response| response.groups) {
             starts.extend(state.partition.map(|led| (state.group_id, led.log_start_offset)));
         }
         starts

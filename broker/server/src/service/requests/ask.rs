@@ -18,6 +18,7 @@ use v1::ask_all_response::Message as AskAllMessage;
 use super::RequestService;
 use super::responders::{Dispatch, PendingReply, ResponderSession, check_size, millis};
 use crate::access::{Principal, Resource, Right};
+use crate::backoff::Backoff;
 use crate::cluster::check_service_name;
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
@@ -34,9 +35,8 @@ const BROADCAST_CONCURRENCY: usize = 1_000;
 /// The default and maximum number of concurrent requests per instance.
 const CONCURRENCY_DEFAULT: u32 = 16;
 const CONCURRENCY_MAX: u32 = 1_000;
-/// The initial and maximum backoff between attempts to find capacity on other nodes.
-const BACKOFF_MIN: Duration = Duration::from_millis(5);
-const BACKOFF_MAX: Duration = Duration::from_millis(100);
+/// The backoff between attempts to find capacity on other nodes.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
 /// The instance attribute that holds the ID of the node it is connected to.
 const NODE_ATTRIBUTE: &str = "highwater.node";
 /// Lease renewals per lease period.
@@ -162,7 +162,7 @@ impl RequestService {
         let service = &request.service;
         let lost = || BrokerError::ResponderLost { service: service.clone() };
         let freed = self.responders.capacity_notifier(service);
-        let mut delay = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         loop {
             let mut capacity_freed = std::pin::pin!(freed.notified());
             capacity_freed.as_mut().enable();
@@ -201,7 +201,9 @@ impl RequestService {
             }
             tokio::select! {
                 () = capacity_freed => {}
-                () = tokio::time::sleep(delay) => delay = (delay * 2).min(BACKOFF_MAX),
+                () = tokio::time::sleep(backoff.peek()) => {
+                    backoff.next_delay();
+                }
             }
         }
     }

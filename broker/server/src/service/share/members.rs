@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::ShareService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::error::{BrokerError, CapacityLimit};
+use crate::error::BrokerError;
 use crate::groups::{
     DescribedShareGroup, JoinRejection, MemberError, ShareAssignment, ShareHeartbeat,
     ShareHeartbeatResponse,
@@ -68,10 +68,10 @@ impl ShareService {
                 continue;
             }
             match self.ensure_share_queue(group, topic).await {
-                Err(CallError::Local(error)) if CapacityLimit::from_error(&error).is_some() => {
+                Err(CallError::Local(error @ BrokerError::Capacity { .. })) => {
                     return Err(JoinRejection::Full(error).into());
                 }
-                Err(CallError::Local(error @ BrokerError::InvalidArgument { .. })) => {
+                Err(CallError::Local(error)) if error.is_invalid_argument() => {
                     let field = format!("topic '{}'", topic.name);
                     let why = format!("a share group cannot read it: {error}");
                     return Err(BrokerError::InvalidArgument { field, why }.into());

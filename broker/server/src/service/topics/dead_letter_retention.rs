@@ -91,7 +91,7 @@ impl TopicService {
             let id = self.check_update(&mut request)?.id.clone();
             let v1::TopicServiceUpdateRequest { name, set, unset, .. } = request;
             let update = Command::UpdateTopic(UpdateTopic { name, set, unset, id });
-            self.node.propose_metadata(command(update)).await
+            self.node.propose_command(command(update)).await
         };
         if let Err(error) = updated.await {
             return tracing::warn!(topic, %error, "cannot extend the retention of dead letters");

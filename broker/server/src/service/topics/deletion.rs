@@ -81,7 +81,7 @@ impl TopicService {
     ) -> Result<(), BrokerError> {
         reject_internal_topic(name)?;
         let delete = internal::DeleteTopic { name: name.to_owned(), id };
-        grant.node.propose_metadata(cluster::command(Command::DeleteTopic(delete))).await?;
+        grant.node.propose_command(cluster::command(Command::DeleteTopic(delete))).await?;
         if grant.is_cluster_wide {
             self.authorizer.audit_change(
                 principal,

@@ -14,8 +14,8 @@ use highwater_proto::internal::{
 
 use super::TopicService;
 use crate::access::{Principal, Resource};
-use crate::cluster::GroupId;
 use crate::cluster::topic_config::{TieringConfig, TopicConfig};
+use crate::cluster::{GroupId, fan_out};
 use crate::service::{NodeId, TopicView, run_blocking};
 
 /// Records that expire within this time count as deleted. Otherwise a retention of a few seconds
@@ -78,18 +78,14 @@ impl TopicService {
         }
 
         let view = self.node.shared_view();
-        let mut by_leader: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
-        for partition in topic.partitions.iter() {
-            if let Some((leader, _)) = view.leaders.get(&partition.group) {
-                by_leader.entry(*leader).or_default().push(partition.group);
-            }
-        }
-        let responses = by_leader.into_iter().map(|(leader, group_ids)| {
+        let routed =
+            topic.partitions.iter().filter_map(|partition| view.with_leader(partition.group));
+        let responses = fan_out(routed, |leader, group_ids| {
             let request =
                 PreviewRetentionRequest { group_ids, retention_ms, retention_bytes, drops_remote };
             self.preview_retention_on(leader, request)
         });
-        let responses = join_all(responses).await.into_iter().flatten();
+        let responses = responses.await.into_iter();
         let partitions: BTreeMap<GroupId, u32> =
             topic.partitions.iter().map(|it| it.group).zip(0..).collect();
         let mut deleted = BTreeMap::new();

@@ -175,10 +175,8 @@ impl TopicService {
         topic_config::check_and_normalize(set)?;
         topic_config::check_names(unset)?;
         if let Some(both) = unset.iter().find(|key| set.contains_key(*key)) {
-            return Err(BrokerError::InvalidArgument {
-                field: Argument::TopicConfig.with_value(both),
-                why: "cannot be set and unset in the same request".to_owned(),
-            });
+            return Err(Argument::TopicConfig
+                .error_for(both, "cannot be set and unset in the same request"));
         }
         topic_config::check_change(&topic.config, set, unset)?;
         topic_config::check_replicas(set, replication_factor(&topic))?;
@@ -210,7 +208,7 @@ impl TopicService {
         let v1::TopicServiceUpdateRequest { name, set, unset, partitions } = request;
         let update =
             internal::UpdateTopic { name: name.clone(), set, unset, id: before.id.clone() };
-        node.propose_metadata(cluster::command(Command::UpdateTopic(update))).await?;
+        node.propose_command(cluster::command(Command::UpdateTopic(update))).await?;
         if partitions > 0 {
             node.add_assigned_partitions(&name, partitions, assignment).await?;
         }

@@ -14,6 +14,7 @@ use crate::cluster::{MIRRORS_LEVEL, command};
 use crate::replica::StateMachine;
 
 const INVALID: &str = "INVALID_ARGUMENT";
+const INVALID_CONFIG: &str = "INVALID_CONFIG";
 const READ_ONLY: &str = "READ_ONLY_TOPIC";
 const TIME_MS: i64 = 1_000;
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
@@ -255,16 +256,16 @@ fn log_is_never_both_compacted_and_tiered() {
     let mut cluster = Cluster::new();
     for policy in ["compact", "delete"] {
         cluster.by_user(set("own", ("cleanup.policy", policy)), "");
-        cluster.by_user(set("own", TIERED), INVALID);
+        cluster.by_user(set("own", TIERED), INVALID_CONFIG);
     }
     cluster.by_user(delete("own"), "");
     cluster.by_user(create("own", "second", &[1]), "");
     cluster.by_user(set("own", TIERED), "");
     let disable = set("own", (TIERED.0, "false"));
-    cluster.by_user(disable.clone(), INVALID);
+    cluster.by_user(disable.clone(), INVALID_CONFIG);
     cluster.by_user(set("own", ("remote.log.delete.on.disable", "true")), "");
     cluster.by_user(disable, "");
-    cluster.by_user(set("own", ("cleanup.policy", "compact")), INVALID);
+    cluster.by_user(set("own", ("cleanup.policy", "compact")), INVALID_CONFIG);
 }
 
 #[test]

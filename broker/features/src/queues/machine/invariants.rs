@@ -11,8 +11,8 @@ use super::advance::TIMER_RESOLUTION;
 use super::changes::Changes;
 use super::hand_off::HandOff;
 use super::queue::{Durability, Queue};
+use super::survey::is_subset;
 use crate::cluster::QueueOrder;
-use crate::replica::OffsetSet;
 use crate::replica::queue_limits::{
     LETTERS_PER_INTENT_MAX, REASONS_BYTES_MAX, REOPENED_EXTRA, UNACKED_GUARANTEED,
     UNACKED_SHARED_MAX,
@@ -152,8 +152,4 @@ impl Queue {
             assert!(self.is_open(offset) && !self.unscanned.contains(offset), "{offset} has a key");
         }
     }
-}
-
-pub(super) fn is_subset(part: &OffsetSet, whole: &OffsetSet) -> bool {
-    part.ranges().all(|range| whole.next_absent(range.start) >= range.end)
 }

@@ -218,8 +218,6 @@ impl Survey {
     /// Panics if the survey violates an invariant.
     #[cfg(test)]
     pub(super) fn check_invariants(&self) {
-        use super::invariants::is_subset;
-
         let Exclusions { all, gaps, compacted } = &self.listed;
         assert!(is_subset(gaps, all) && is_subset(compacted, all));
         assert!(gaps.ranges().all(|range| compacted.within(range).next().is_none()));
@@ -231,4 +229,9 @@ impl Survey {
             end = offsets.end;
         }
     }
+}
+
+#[cfg(test)]
+pub(super) fn is_subset(part: &OffsetSet, whole: &OffsetSet) -> bool {
+    part.ranges().all(|range| whole.next_absent(range.start) >= range.end)
 }

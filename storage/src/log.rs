@@ -271,6 +271,11 @@ impl Log {
             payload_sum: checksum(),
             durable_index: self.durable_index,
         };
+        let could_revive = self.active.could_revive_torn_frame(&header);
+        if could_revive.io_context("read", &self.active.segment.path)? {
+            self.truncate_and_roll(meta.index)?;
+            return self.append(meta, payload);
+        }
         let position = self.active.position;
         let end = position + header.frame_bytes();
         segment::reserve(&*self.active.file, end, &self.options)

@@ -4,12 +4,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::frame::{FrameHeader, SEGMENT_HEADER_BYTES, SegmentHeader, padding};
+use super::frame::{FRAME_HEADER_BYTES, FrameHeader, SEGMENT_HEADER_BYTES, SegmentHeader, padding};
 use super::options::LogOptions;
 use super::scan::SparseIndex;
 use super::segment::{self, CreateFailure, Segment};
 use super::spare::Spare;
 use crate::disk::{Disk, DiskFile};
+
+/// The smallest unit that a disk writes atomically.
+const SECTOR_BYTES: u64 = 512;
 
 /// The segment that receives appends.
 #[derive(Debug)]
@@ -23,6 +26,9 @@ pub(super) struct ActiveSegment {
     /// The size at which the segment rolls.
     pub(super) bytes_max: u64,
     pub(super) since_ms: Option<i64>,
+    /// The segment was reopened in a recycled file, where recovery cannot tell the remains of a
+    /// torn frame header from stale data.
+    pub(super) may_have_torn_headers: bool,
 }
 
 impl ActiveSegment {
@@ -63,7 +69,29 @@ impl ActiveSegment {
             next_point_at: 0,
             bytes_max: options.segment_bytes,
             since_ms: None,
+            may_have_torn_headers: false,
         }
+    }
+
+    /// Whether writing `header` at `position` could revive a frame that an earlier power loss tore.
+    ///
+    /// Headers at the same position begin with the same bytes. If only the second sector of the old
+    /// header reached the disk, and only the first of the new one does, the two form the old header.
+    #[inline]
+    pub(super) fn could_revive_torn_frame(&self, header: &FrameHeader) -> io::Result<bool> {
+        if !self.may_have_torn_headers {
+            return Ok(false);
+        }
+        let boundary = self.position.next_multiple_of(SECTOR_BYTES);
+        let end = self.position + FRAME_HEADER_BYTES as u64;
+        if boundary == self.position || boundary >= end || end > self.file.len() {
+            return Ok(false);
+        }
+        let rest_len = usize::try_from(end - boundary).map_err(io::Error::other)?;
+        let mut mixed = header.encode();
+        mixed[FRAME_HEADER_BYTES - rest_len..]
+            .copy_from_slice(&self.file.read(boundary, rest_len)?);
+        Ok(FrameHeader::decode(&mixed, header.identity).is_some_and(|old| old != *header))
     }
 
     /// Writes a frame at `position`, and leaves it to the caller to advance that.

@@ -612,6 +612,7 @@ impl<'a> Recovery<'a> {
             position,
             bytes_max: self.options.segment_bytes,
             since_ms: intact.scan.first_append_time_ms,
+            may_have_torn_headers: intact.header.recycled,
         })
     }
 

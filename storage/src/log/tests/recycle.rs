@@ -56,6 +56,35 @@ fn stale_frames_in_a_recycled_segment_are_not_a_torn_tail() {
 }
 
 #[test]
+fn append_never_completes_a_header_that_a_power_loss_tore() {
+    const BOUNDARY: u64 = 512;
+    // Up to these lengths, the headers of two entries with the same index are equal.
+    for head_len in [8, 16, 24] {
+        let (_, disk) = sim(1);
+        let mut log = recycled(&disk);
+        let start = BOUNDARY - head_len as u64;
+        let filler = vec![0; usize::try_from(start - log.active.position).unwrap() - 80];
+        log.append(&meta(log.last_index() + 1, 1, 1), &[&filler]).unwrap();
+        sync(&mut log);
+        let (index, file) = (log.last_index() + 1, Arc::clone(&log.active.file));
+        log.append(&meta(index, 1, 1), &[b"lost"]).unwrap();
+        let second_sector = file.read(BOUNDARY, 128).unwrap().to_vec();
+        drop(log);
+
+        // The first power loss keeps only the second sector of the entry.
+        file.write_at(start, &[&vec![0; head_len]]).unwrap();
+        let (mut log, _) = open(&disk);
+        assert_eq!(log.last_index(), index - 1);
+        log.append(&meta(index, 2, 1), &[b"next"]).unwrap();
+        drop(log);
+
+        // The second keeps only the first sector of its replacement.
+        file.write_at(BOUNDARY, &[&second_sector]).unwrap();
+        assert_ne!(open(&disk).0.reader().term(index), Some(1), "{head_len} bytes");
+    }
+}
+
+#[test]
 fn stale_frames_are_never_recovered_after_a_crash() {
     let (mut lost, mut kept, mut cut) = (0, 0, 0);
     for seed in 0..400 {

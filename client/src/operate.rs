@@ -5,6 +5,7 @@ use highwater_proto::v1;
 
 use crate::admin::Admin;
 use crate::error::AdminError;
+use crate::recovery::{RecoveryPlan, UnknownUploads, UploadedCopy};
 use crate::types::ClusterHealth;
 use crate::unary::RetryMode;
 
@@ -52,6 +53,15 @@ pub struct Copies {
     pub copies: Vec<ReplicaCopy>,
     /// Nodes that held a copy and did not respond. Their copies may be more complete.
     pub silent_nodes: Vec<u64>,
+    /// What the object store has of a tiered partition. Only [`Admin::recover_with`] sets this field
+    /// and the following ones.
+    pub uploaded: Option<UploadedCopy>,
+    /// Why the store's contents are unknown, if they are.
+    pub store_error: Option<String>,
+    /// For a partition: what a recovery from each node with a readable copy does.
+    pub plans: Vec<RecoveryPlan>,
+    /// For a listing of the metadata's copies: what the responding node's metadata lacks.
+    pub unknown_uploads: Vec<UnknownUploads>,
 }
 
 /// One node's copy of a partition or of the cluster's metadata.
@@ -183,7 +193,8 @@ impl Admin {
     /// Makes the copy on `from_node` authoritative after a majority of the replicas was lost
     /// permanently.
     ///
-    /// Data that only the other replicas held is lost. Fails while a majority is alive.
+    /// Data that only the other replicas held is lost. A tiered partition continues from the object
+    /// store if that has more. Fails while a majority is alive, or if uploaded events would be lost.
     pub async fn recover(&self, target: Lost<'_>, from_node: u64) -> Result<Copies, AdminError> {
         self.call_recover(target, from_node, RetryMode::IfNotApplied).await
     }
@@ -194,23 +205,6 @@ impl Admin {
         from_node_id: u64,
         retry_mode: RetryMode,
     ) -> Result<Copies, AdminError> {
-        let (topic, partition) = match target {
-            Lost::Partition(topic, partition) => (topic.to_owned(), partition),
-            Lost::Metadata => (String::new(), 0),
-        };
-        let request = v1::RecoverRequest { topic, partition, from_node_id };
-        let response = self.call(retry_mode, request).await?;
-        let copy = |copy: v1::ReplicaCopy| ReplicaCopy {
-            node: copy.node_id,
-            leader_epoch: copy.leader_epoch,
-            last_index: copy.last_index,
-            end_offset: copy.end_offset,
-            is_set_aside: copy.is_set_aside,
-            damage: copy.damage,
-        };
-        Ok(Copies {
-            copies: response.copies.into_iter().map(copy).collect(),
-            silent_nodes: response.silent_node_ids,
-        })
+        Ok(Copies::of_replicas(self.call(retry_mode, target.to_request(from_node_id)).await?))
     }
 }

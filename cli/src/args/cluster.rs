@@ -91,7 +91,8 @@ pub(crate) enum Cluster {
         wait: bool,
     },
     /// Recover partitions, or the cluster's metadata, from a surviving copy after a majority of
-    /// the replicas is permanently lost. Without --from or --all, only lists the copies.
+    /// the replicas is permanently lost. A tiered partition continues from the object store if that
+    /// has more. Without --from or --all, only lists the copies.
     #[command(group = ArgGroup::new("lost").required(true).args(["partition", "all", "metadata"]))]
     Recover {
         /// Topic name.
@@ -106,6 +107,12 @@ pub(crate) enum Cluster {
         /// With --all, only list the copies that would be used.
         #[arg(long, conflicts_with_all = ["partition", "metadata"])]
         dry_run: bool,
+        /// Give up uploaded events that cannot be read, or that conflict with the replica.
+        #[arg(long, conflicts_with = "metadata")]
+        abandon_uploads: bool,
+        /// Continue from the uploaded events even if they conflict with the replica.
+        #[arg(long, conflicts_with_all = ["metadata", "abandon_uploads"])]
+        prefer_uploads: bool,
         /// Recover the cluster's metadata instead of a partition.
         #[arg(long, conflicts_with_all = ["topic", "partition"])]
         metadata: bool,

@@ -4,13 +4,13 @@
 
 pub(super) mod all;
 
-use highwater_client::{Copies, Lost, ReplicaCopy};
+use highwater_client::{Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice, escape};
 use serde::Serialize;
 
 use super::Session;
 use crate::args::OutputArgs;
 use crate::failure::Failure;
-use crate::output::{self, list, table};
+use crate::output::{self, human_bytes, list, table};
 
 /// What the loss of an internal topic's last records means to applications.
 const INTERNAL_LOSSES: [(&str, &str); 4] = [
@@ -29,6 +29,71 @@ struct CopiesView {
     copies: Vec<CopyView>,
     /// Nodes that held a copy but did not respond.
     silent_nodes: Vec<u64>,
+    #[serde(flatten)]
+    store: StoreView,
+    /// For a tiered partition: what a recovery from each node does.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    plans: Vec<PlanView>,
+    /// For the metadata: the partitions in the store that it lacks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unknown_uploads: Vec<UnknownUploadsView>,
+}
+
+/// What the object store has of a partition. Empty unless it is tiered.
+#[derive(Debug, Serialize)]
+struct StoreView {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uploaded: Option<UploadedView>,
+    /// Why that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    store_error: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct UploadedView {
+    start_offset: i64,
+    end_offset: i64,
+    bytes: u64,
+    leader_epoch: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct PlanView {
+    node: u64,
+    end_offset: i64,
+    continues_uploads: bool,
+    warnings: Vec<String>,
+    error: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct UnknownUploadsView {
+    topic: Option<String>,
+    topic_id: String,
+    partitions: Vec<u32>,
+}
+
+impl StoreView {
+    fn new(copies: &Copies) -> Self {
+        let uploaded = copies.uploaded.as_ref().map(|copy| UploadedView {
+            start_offset: copy.start_offset,
+            end_offset: copy.end_offset,
+            bytes: copy.bytes,
+            leader_epoch: copy.leader_epoch,
+        });
+        Self { uploaded, store_error: copies.store_error.clone() }
+    }
+}
+
+impl UploadedView {
+    fn describe(&self) -> String {
+        let Self { start_offset, end_offset, bytes, .. } = *self;
+        if start_offset == end_offset {
+            return format!("the object store has no events, and ends at offset {end_offset}");
+        }
+        let (last, size) = (end_offset - 1, human_bytes(bytes));
+        format!("the object store has offsets {start_offset} to {last} ({size})")
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -51,10 +116,35 @@ impl From<Copies> for CopiesView {
             set_aside: copy.is_set_aside,
             damage: copy.damage,
         };
+        let store = StoreView::new(&copies);
+        let is_tiered = |plan: &RecoveryPlan| store.uploaded.is_some() || !plan.warnings.is_empty();
+        let plans = copies.plans.into_iter().filter(is_tiered).map(|plan| PlanView {
+            node: plan.node,
+            end_offset: plan.end_offset,
+            continues_uploads: plan.continues_uploads,
+            warnings: plan.warnings,
+            error: plan.obstacle,
+        });
+        let unknown = copies.unknown_uploads.into_iter().map(|unknown| UnknownUploadsView {
+            topic: unknown.topic,
+            topic_id: unknown.topic_id,
+            partitions: unknown.partitions,
+        });
         Self {
             copies: copies.copies.into_iter().map(copy).collect(),
             silent_nodes: copies.silent_nodes,
+            plans: plans.collect(),
+            unknown_uploads: unknown.collect(),
+            store,
         }
+    }
+}
+
+pub(crate) fn uploads_choice(abandons: bool, prefers: bool) -> UploadsChoice {
+    match (abandons, prefers) {
+        (true, _) => UploadsChoice::Abandon,
+        (false, true) => UploadsChoice::Prefer,
+        (false, false) => UploadsChoice::Fail,
     }
 }
 
@@ -64,6 +154,7 @@ pub(crate) async fn run(
     session: &Session,
     lost: Option<(&str, u32)>,
     from: Option<u64>,
+    choice: UploadsChoice,
     out: OutputArgs,
 ) -> Result<(), Failure> {
     let topics: Vec<&str> = lost.iter().map(|(topic, _)| *topic).collect();
@@ -74,23 +165,63 @@ pub(crate) async fn run(
         None => (Lost::Metadata, "the cluster's metadata".to_owned()),
     };
     let admin = session.connect().await?.admin();
+    // The client limits these calls, which can take longer than the session's timeout.
+    let copies = admin.recover_with(lost, None, choice).await;
     let context = format!("looking for copies of {name}");
-    let copies = session.with_timeout(&context, admin.copies(lost)).await?;
+    let copies = copies.map_err(|error| Failure::from(error).context(&context))?;
     let Some(from) = from else { return show(session, out, copies.into()) };
     let caveat = caveat(&copies, from);
     let loss = describe_choice(&name, from, &copies)
         + &caveat.as_ref().map_or_else(String::new, |caveat| format!("; {caveat}"))
+        + &describe_uploads(&copies, from)
         + &describe_loss(&copies.silent_nodes, &topics);
+    // There is nothing to confirm if the broker is going to refuse.
+    if let Some(obstacle) = plan_from(&copies, from).and_then(|plan| plan.obstacle.as_ref()) {
+        return Err(Failure::error(format!("cannot recover {name}: {obstacle}")));
+    }
     output::confirm(session.yes, &loss)?;
-    let recovered =
-        session.with_timeout(&format!("recovering {name}"), admin.recover(lost, from)).await?;
+    let recovered = admin.recover_with(lost, Some(from), choice).await;
+    let mut recovered =
+        recovered.map_err(|error| Failure::from(error).context(&format!("recovering {name}")))?;
+    recovered.plans.retain(|plan| plan.node == from);
+    if topics.is_empty() {
+        (recovered.unknown_uploads, recovered.store_error) =
+            (copies.unknown_uploads, copies.store_error);
+    }
+    let source = match plan_from(&recovered, from).filter(|plan| plan.continues_uploads) {
+        Some(plan) => format!("the object store, and continues at offset {}", plan.end_offset),
+        None => format!("node {from}"),
+    };
     let next = match topics.is_empty() {
         true => "'cluster recover --all' recovers the partitions",
         false => "'cluster health --wait' returns once it is fully replicated",
     };
-    output::notice(&format!("{name} was recovered from node {from}; {next}"));
+    output::notice(&format!("{name} was recovered from {source}; {next}"));
     caveat.iter().for_each(|caveat| output::notice(caveat));
     show(session, out, recovered.into())
+}
+
+fn plan_from(copies: &Copies, node: u64) -> Option<&RecoveryPlan> {
+    copies.plans.iter().find(|plan| plan.node == node)
+}
+
+/// Continues the confirmation prompt with what happens to uploaded events.
+fn describe_uploads(copies: &Copies, from: u64) -> String {
+    let mut text = String::new();
+    if let Some(plan) = plan_from(copies, from) {
+        if plan.continues_uploads {
+            let end = plan.end_offset;
+            text += &format!("; it continues from the object store, at offset {end}");
+        }
+        text.extend(plan.warnings.iter().map(|warning| format!("; it {warning}")));
+    }
+    let unknown = copies.unknown_uploads.iter();
+    let unknown: Vec<&String> =
+        unknown.map(|it| it.topic.as_ref().unwrap_or(&it.topic_id)).collect();
+    if !unknown.is_empty() {
+        text += &format!("; the metadata lacks tiered partitions of {}", list(&unknown));
+    }
+    text
 }
 
 /// Returns why the copy on node `from` may lack acknowledged data, apart from unreachable nodes.
@@ -157,7 +288,13 @@ fn show(session: &Session, out: OutputArgs, copies: CopiesView) -> Result<(), Fa
                 },
             ]
         });
-        let mut text = table(&["node", "leader epoch", "last index", "end offset", "state"], rows);
+        let uploaded = copies.store.uploaded.iter().map(|copy| {
+            let (epoch, end) = (copy.leader_epoch.to_string(), copy.end_offset.to_string());
+            ["store".to_owned(), epoch, "-".to_owned(), end, copy.describe()]
+        });
+        let headings = ["node", "leader epoch", "last index", "end offset", "state"];
+        let mut text = table(&headings, rows.chain(uploaded));
+        text.extend(notes(copies).iter().map(|note| format!("{}\n", escape::line(note))));
         if !copies.silent_nodes.is_empty() {
             let unresponsive = list(&copies.silent_nodes);
             text += &format!(
@@ -166,4 +303,32 @@ fn show(session: &Session, out: OutputArgs, copies: CopiesView) -> Result<(), Fa
         }
         text
     })
+}
+
+/// Describes what the table does not show about the object store.
+fn notes(copies: &CopiesView) -> Vec<String> {
+    let mut notes = Vec::new();
+    if let Some(error) = &copies.store.store_error {
+        notes.push(format!("what the object store has is unknown: {error}"));
+    }
+    for PlanView { node, end_offset, continues_uploads, warnings, error } in &copies.plans {
+        if let Some(error) = error {
+            notes.push(format!("a recovery from node {node} fails: {error}"));
+            continue;
+        }
+        if *continues_uploads {
+            notes.push(format!(
+                "a recovery from node {node} continues from the object store, at offset {end_offset}"
+            ));
+        }
+        notes.extend(warnings.iter().map(|it| format!("a recovery from node {node} {it}")));
+    }
+    for UnknownUploadsView { topic, topic_id, partitions } in &copies.unknown_uploads {
+        let name = topic.as_ref().map_or_else(String::new, |name| format!("'{name}', "));
+        notes.push(format!(
+            "the metadata lacks partition {} of topic {name}ID {topic_id}; save its uploaded events with 'topic restore' before you add partitions to that topic or delete it",
+            list(partitions)
+        ));
+    }
+    notes
 }

@@ -9,25 +9,31 @@ mod metadata;
 pub(super) mod pull;
 pub(super) mod repair;
 pub(super) mod replacement;
+pub(super) mod uploads;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_proto::epochs::RECOVERY_STEP;
 use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{Fence, GetCopiesRequest, ReassignPartition, RecoverGroupRequest};
-use highwater_proto::v1;
+use highwater_proto::internal::{
+    CopyHistory, Fence, GetCopiesRequest, GetCopiesResponse, ReassignPartition,
+    RecoverGroupRequest, UploadsContinuation,
+};
+use highwater_proto::v1::{self, UploadsChoice};
 
+use self::uploads::describe_plan;
+use self::uploads::plan::{RecoveryPlan, SurvivingCopy};
 use super::membership::majority::format_list;
 use super::node::Node;
 use super::out_of_service::OutOfService;
 use super::placement::desired_replicas;
 use super::proposals::commands::command;
 use super::view::PartitionView;
-use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
+use super::{GroupId, METADATA_GROUP, NodeId, QueueStart, ReplicaId};
 use crate::error::BrokerError;
-use crate::replica::{Quarantine, ReplicaError};
+use crate::replica::{Continuation, Quarantine, ReplicaError};
 
 /// Timeout for a node to list its copies.
 const LIST_COPIES_TIMEOUT: Duration = Duration::from_secs(4);
@@ -39,48 +45,109 @@ struct LostGroup {
     partition: Option<PartitionView>,
 }
 
+/// The copies on the nodes that responded.
+struct FoundCopies {
+    replicas: v1::RecoverResponse,
+    /// Describes each node's best copy. Older nodes, which cannot continue from the store, send none.
+    histories: BTreeMap<NodeId, CopyHistory>,
+}
+
 impl Node {
     /// Lists the copies of a partition, or of the metadata if `topic` is empty. If `from` is not 0,
-    /// also recovers the group from the best copy on that node.
+    /// also recovers the group from the best copy on that node, or from the object store if that has
+    /// more. Fails if that would give up uploaded events.
     pub async fn recover(
         &self,
         topic: &str,
         partition: u32,
         from: NodeId,
     ) -> Result<v1::RecoverResponse, BrokerError> {
+        let response =
+            self.recover_with(topic, partition, from, UploadsChoice::Unspecified).await?;
+        Ok(response.replicas.unwrap_or_default())
+    }
+
+    /// Does what [`Self::recover`] does, with the operator's `choice`, and describes the uploads.
+    #[doc(hidden)]
+    pub async fn recover_with(
+        &self,
+        topic: &str,
+        partition: u32,
+        from: NodeId,
+        choice: UploadsChoice,
+    ) -> Result<v1::RecoveryServiceRecoverResponse, BrokerError> {
         let lost = self.resolve_lost_group(topic, partition)?;
         if from != 0 && self.has_confirmed_leader(lost.group).await {
             // For its first ticks, a leader reports no follower as complete, so a healthy group
             // would look lost. Wait before listing the copies, which must be current.
             let _ = self.check_quorum_with_retries(lost.group, &[]).await;
         }
-        let found = self.find_copies(&lost).await;
-        if from == 0 {
-            return Ok(found);
+        let (found, uploads) =
+            futures::join!(self.find_copies(&lost), self.find_uploads(lost.group));
+        let mut plans = BTreeMap::new();
+        for copy in &found.replicas.copies {
+            if copy.damage.is_empty() && !plans.contains_key(&copy.node_id) {
+                let surviving = SurvivingCopy {
+                    leader_epoch: copy.leader_epoch,
+                    end_offset: copy.end_offset.unsigned_abs(),
+                    history: found.histories.get(&copy.node_id).cloned().unwrap_or_default(),
+                };
+                let plan = self.plan_recovery(lost.group, &uploads, &surviving, choice).await;
+                plans.insert(copy.node_id, plan);
+            }
         }
-        let chosen =
-            found.copies.iter().find(|copy| copy.node_id == from && copy.damage.is_empty());
-        let Some(chosen) = chosen else {
+        if from != 0 {
+            let plan = plans.get(&from).ok_or_else(|| {
+                recovery_error(format!("node {from} has no readable copy of the group's log"))
+            })?;
+            self.execute_recovery(&lost, &found, from, plan, uploads.highest_epoch()).await?;
+        }
+        let mut response = v1::RecoveryServiceRecoverResponse::default();
+        uploads.describe(&mut response);
+        response.replicas = Some(found.replicas);
+        if lost.partition.is_some() {
+            response.plans = plans.iter().map(|(node, plan)| describe_plan(*node, plan)).collect();
+        }
+        Ok(response)
+    }
+
+    /// `uploaded_epoch` is the highest leader epoch in the store.
+    async fn execute_recovery(
+        &self,
+        lost: &LostGroup,
+        found: &FoundCopies,
+        from: NodeId,
+        plan: &RecoveryPlan,
+        uploaded_epoch: u64,
+    ) -> Result<(), BrokerError> {
+        let copies = &found.replicas.copies;
+        self.check_is_lost(lost, copies).await?;
+        if let Some(obstacle) = &plan.obstacle {
+            return Err(recovery_error(obstacle.clone()));
+        }
+        if plan.continuation.is_some() && !found.histories.contains_key(&from) {
             return Err(recovery_error(format!(
-                "node {from} has no readable copy of the group's log"
+                "the object store has events up to offset {}, but node {from} runs an older \
+                 version, which cannot continue from them; upgrade it first",
+                plan.end_offset - 1
             )));
-        };
-        self.check_is_lost(&lost, &found.copies).await?;
+        }
         let replica_id = match &lost.partition {
             Some(partition) => self.assign_new_replicas(partition, from).await?,
             None => self.check_versions_for_recovery().map(|()| 0)?,
         };
-        let highest = found.copies.iter().map(|copy| copy.leader_epoch).max().unwrap_or(0);
+        let highest = copies.iter().map(|copy| copy.leader_epoch).fold(uploaded_epoch, u64::max);
         let known = self.shared_view().leaders.get(&lost.group).map_or(0, |(_, epoch)| *epoch);
         // The chosen copy may be older than an earlier recovery.
         let recorded = self.metadata().log_history.recovery_epoch(lost.group);
         let fenced = self.inner.fences.get(lost.group).leader_epoch;
         let leader_epoch = highest.max(known).max(recorded).max(fenced) + RECOVERY_STEP;
         if lost.partition.is_some() {
-            let end_offset = chosen.end_offset.unsigned_abs();
-            self.record_recovery(lost.group, leader_epoch, end_offset).await?;
+            self.record_recovery(lost.group, leader_epoch, plan.unchanged_to).await?;
         }
-        let request = RecoverGroupRequest { group_id: lost.group, replica_id, leader_epoch };
+        let uploads = plan.continuation;
+        let request =
+            RecoverGroupRequest { group_id: lost.group, replica_id, leader_epoch, uploads };
         if from == self.id() {
             self.recover_here(&request).await?;
         } else {
@@ -91,9 +158,12 @@ impl Node {
         tracing::warn!(
             group = lost.group,
             from,
+            end_offset = plan.end_offset,
+            continues_uploads = uploads.is_some(),
+            warnings = ?plan.warnings,
             "recovered a Raft group from a single copy after it lost its majority"
         );
-        Ok(found)
+        Ok(())
     }
 
     fn resolve_lost_group(&self, topic: &str, partition: u32) -> Result<LostGroup, BrokerError> {
@@ -129,7 +199,7 @@ impl Node {
 
     /// Lists the copies on all nodes that respond. It asks every node, not only the group's
     /// holders, because any node may have a replica that was set aside.
-    async fn find_copies(&self, lost: &LostGroup) -> v1::RecoverResponse {
+    async fn find_copies(&self, lost: &LostGroup) -> FoundCopies {
         let request = GetCopiesRequest { group_id: lost.group };
         let nodes = self.other_nodes();
         let requests = nodes.iter().map(|(node, address)| async move {
@@ -139,11 +209,14 @@ impl Node {
                 tokio::time::timeout(LIST_COPIES_TIMEOUT, response).await.ok().and_then(Result::ok),
             )
         });
-        let (own, responses) = futures::join!(self.copies_here(lost.group), join_all(requests));
-        let mut found = v1::RecoverResponse { copies: own, silent_node_ids: Vec::new() };
-        for (node, response) in responses {
+        let (own, responses) = futures::join!(self.get_copies(lost.group), join_all(requests));
+        let (mut found, mut histories) = (v1::RecoverResponse::default(), BTreeMap::new());
+        for (node, response) in [(self.id(), Some(own))].into_iter().chain(responses) {
             match response {
-                Some(response) => found.copies.extend(response.copies),
+                Some(response) => {
+                    found.copies.extend(response.copies);
+                    histories.extend(response.history.map(|history| (node, history)));
+                }
                 None if lost.holders.contains(&node) => found.silent_node_ids.push(node),
                 None => {}
             }
@@ -152,19 +225,30 @@ impl Node {
             let rank = (copy.damage.is_empty(), copy.leader_epoch, copy.last_index);
             (std::cmp::Reverse(rank), copy.is_set_aside)
         });
-        found
+        FoundCopies { replicas: found, histories }
     }
 
-    /// Handles `NodeService.GetCopies`: lists this node's copies of a Raft group's log.
+    /// Lists this node's copies of a Raft group's log.
     pub async fn copies_here(&self, group: GroupId) -> Vec<v1::ReplicaCopy> {
+        self.get_copies(group).await.copies
+    }
+
+    /// Handles `NodeService.GetCopies`.
+    #[doc(hidden)]
+    pub async fn get_copies(&self, group: GroupId) -> GetCopiesResponse {
         let engine = self.engine().clone();
-        let copies = self.run_blocking(move || engine.copies(group)).await;
-        let copies = match copies {
-            Ok(copies) => copies,
+        let inspect = move || {
+            let copies = engine.copies(group)?;
+            let history = copies.first().map(|best| engine.history_of(group, best));
+            Ok::<_, highwater_storage::StorageError>((copies, history))
+        };
+        let (copies, history) = match self.run_blocking(inspect).await {
+            Ok(inspected) => inspected,
             // An empty list would mean that this node has no copy.
             Err(error) => {
                 let damage = error.to_string();
-                return vec![v1::ReplicaCopy { node_id: self.id(), damage, ..Default::default() }];
+                let copy = v1::ReplicaCopy { node_id: self.id(), damage, ..Default::default() };
+                return GetCopiesResponse { copies: vec![copy], history: None };
             }
         };
         let reported = copies.into_iter().map(|copy| v1::ReplicaCopy {
@@ -179,7 +263,7 @@ impl Node {
             is_set_aside: copy.set_aside.is_some() || copy.is_incomplete,
             damage: copy.damage.unwrap_or_default(),
         });
-        reported.collect()
+        GetCopiesResponse { copies: reported.collect(), history }
     }
 
     /// Fails while the group has a leader or could elect one, since no data needs to be given up
@@ -294,6 +378,10 @@ impl Node {
             return Err(recovery_error("a later recovery of the partition has begun".into()));
         }
         let fence = Fence { group_id: group, first_replica_id, leader_epoch: request.leader_epoch };
+        let continuation = match request.uploads {
+            Some(uploads) => Some(self.continuation(group, uploads).await?),
+            None => None,
+        };
         // Lock out the reconciler and repairs.
         while !self.inner.replicas.begin_repair(group) {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -302,7 +390,7 @@ impl Node {
         let quarantine = Quarantine { why, is_damage: false };
         let out = OutOfService { quarantine, is_transient: false, repair: String::new() };
         self.inner.replicas.mark_out_of_service(group, out);
-        let outcome = self.become_sole_member(fence).await;
+        let outcome = self.become_sole_member(fence, continuation).await;
         self.inner.replicas.clear_out_of_service(group);
         self.inner.replicas.end_repair(group);
         outcome.map_err(|error| BrokerError::Internal(error.to_string()))?;
@@ -312,13 +400,38 @@ impl Node {
         Ok(())
     }
 
+    /// Adds what the metadata says about a partition that continues from the store.
+    async fn continuation(
+        &self,
+        group: GroupId,
+        uploads: UploadsContinuation,
+    ) -> Result<Continuation, BrokerError> {
+        self.confirm_metadata().await?;
+        let metadata = self.metadata();
+        let deleted = || BrokerError::NotReady { why: "the topic was deleted".into() };
+        let (topic, partition, _) = metadata.topics.locate(group).ok_or_else(deleted)?;
+        let queues = metadata.queues.of_topic(&topic.id).iter();
+        let from_end = queues.filter(|queue| queue.start_in(partition) == QueueStart::Latest);
+        Ok(Continuation {
+            uploads,
+            is_mirrored: metadata.mirrors.is_read_only(&topic.name),
+            queues_from_end: from_end.map(|queue| queue.id).collect(),
+        })
+    }
+
     /// Makes the local copy the group's only member. The fence is persisted first, so a crash
     /// between the two steps leaves no leader, and the command can be repeated. The reverse order
     /// could leave two leaders.
-    async fn become_sole_member(&self, fence: Fence) -> Result<(), ReplicaError> {
+    async fn become_sole_member(
+        &self,
+        fence: Fence,
+        continuation: Option<Continuation>,
+    ) -> Result<(), ReplicaError> {
         let Fence { group_id, first_replica_id, leader_epoch } = fence;
         self.raise_fence(fence).await?;
-        self.engine().recover_as_sole_member(group_id, first_replica_id, leader_epoch).await?;
+        self.engine()
+            .recover_as_sole_member(group_id, first_replica_id, leader_epoch, continuation)
+            .await?;
         let node = self.clone();
         self.run_blocking(move || node.reopen(group_id)).await
     }

@@ -4,18 +4,33 @@
 //! The caller decides whether recovery is allowed.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::internal::{CopyHistory, UploadsContinuation};
 use highwater_storage::{HardState, Log, LogReader, StorageError};
 
 use super::core::{Core, joined_key};
 use super::engine::{Engine, PartitionSettings, ReplicaError};
+use super::files::checkpoint::ReplicaFiles;
 use super::files::directories::SET_ASIDE;
-use super::files::staging::io;
+use super::files::staging::{STAGING_PREFIX, clear, io};
 use super::handle::PartitionHandle;
 
 /// Interval at which to poll for the end of a replay.
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The most leader epochs in a [`CopyHistory`].
+const EPOCHS_MAX: usize = 1_000;
+
+/// Replaces a copy with the records in the object store.
+pub(crate) struct Continuation {
+    pub(crate) uploads: UploadsContinuation,
+    /// Whether a mirror is the partition's only writer.
+    pub(crate) is_mirrored: bool,
+    /// The IDs of the queues that were created at the end of the log.
+    pub(crate) queues_from_end: Vec<u64>,
+}
 
 /// A copy of a group's log on this node.
 #[derive(Clone, Debug)]
@@ -64,6 +79,18 @@ impl ReplicaCopy {
 }
 
 impl PartitionHandle {
+    /// Describes this replica's log for a comparison with the object store.
+    #[doc(hidden)]
+    pub fn copy_history(&self) -> CopyHistory {
+        let log = &self.shared.reader.log;
+        let last_epochs = log.epochs().into_iter().rev().take(EPOCHS_MAX);
+        CopyHistory {
+            local_start_offset: log.start().next_offset.max(self.log_start_offset()),
+            manifest_generation: self.remote_pointer().map_or(0, |it| it.manifest.generation),
+            epoch_starts: last_epochs.map(|epoch| (epoch.term, epoch.base_offset)).collect(),
+        }
+    }
+
     /// Waits until this replica has applied every entry that it knows to be committed.
     pub(crate) async fn wait_until_replayed(&self) {
         let committed = self.shared.view.borrow().committed_index;
@@ -106,6 +133,24 @@ impl Engine {
         Ok(copies)
     }
 
+    /// Describes one of [`Self::copies`] for a comparison with the object store. Blocks.
+    pub(crate) fn history_of(&self, group: u64, copy: &ReplicaCopy) -> CopyHistory {
+        if let Some(handle) = self.get(group).filter(|_| copy.set_aside.is_none()) {
+            return handle.copy_history();
+        }
+        let dir = copy.set_aside.clone().unwrap_or_else(|| self.group_dir(group));
+        // Without the file, the copy is assumed to have all records and to know of no upload, which
+        // can only make the recovery more cautious.
+        let state = ReplicaFiles::new(Arc::clone(self.disk()), &dir).load_state();
+        let state = state.ok().flatten().unwrap_or_default();
+        let pointer = state.remote.unwrap_or_default();
+        CopyHistory {
+            local_start_offset: pointer.local_start_offset.max(state.log_start_offset),
+            manifest_generation: pointer.generation,
+            ..CopyHistory::default()
+        }
+    }
+
     /// Fails after an I/O error: the copy may be the best one, and must not be passed over.
     fn inspect_copy(
         &self,
@@ -127,12 +172,14 @@ impl Engine {
     }
 
     /// Makes the best local copy the sole member of its group, with ID `replica`. It will lead in a
-    /// term above `leader_epoch`. The caller must then open the replica.
+    /// term above `leader_epoch`. With a `continuation`, a successor of the copy becomes that member.
+    /// The caller must then open the replica.
     pub(crate) async fn recover_as_sole_member(
         &self,
         group: u64,
         replica: u64,
         leader_epoch: u64,
+        continuation: Option<Continuation>,
     ) -> Result<(), ReplicaError> {
         self.take_out_of_service(group).await;
         let best = self.copies(group)?.into_iter().find(|copy| copy.damage.is_none());
@@ -143,37 +190,49 @@ impl Engine {
             if !self.lacks_directory(group) {
                 self.set_aside(group).await?;
             }
-            self.restore_set_aside(from, group)?;
+            self.move_into_place(from, group)?;
         }
         let saved = self.journal_record(group)?.state.unwrap_or_default();
         // If the best copy has lost its tail, it is unknown how much of the rest is durable.
         let commit = if saved.commit > best.last_index { 0 } else { saved.commit };
         let term = leader_epoch.max(best.leader_epoch).max(saved.term);
         let state = HardState { term, vote: 0, commit };
-        {
-            // The hard state must be durable before the replica takes the new ID.
-            let mut journal = self.inner.journal.lock();
-            journal.put(&[(joined_key(replica), state)])?;
-            journal.sync_point().sync().map_err(|source| StorageError::Io {
-                operation: "sync the hard state in",
-                path: self.inner.config.dir.clone(),
-                source,
-            })?;
-        }
         let config = self.core_config(group, &PartitionSettings::default(), None);
-        Ok(Core::make_sole_member(&config, commit, replica, self.node())?)
+        let Some(continuation) = continuation else {
+            self.store_hard_state(replica, state)?;
+            return Ok(Core::make_sole_member(&config, commit, replica, self.node())?);
+        };
+        // Until the last step, a crash leaves only the fenced copy, and the recovery can be repeated.
+        let staging = self.groups_dir().join(format!("{STAGING_PREFIX}{group}"));
+        clear(&**self.disk(), &staging)?;
+        Core::write_continuation(&config, commit, &staging, (replica, self.node()), &continuation)?;
+        // The store's objects have not been verified, so the copy's records may yet be needed.
+        if best.end_offset > 0 {
+            self.set_aside(group).await?;
+        } else {
+            self.remove(group).await?;
+        }
+        self.store_hard_state(replica, state)?;
+        Ok(self.move_into_place(&staging, group)?)
     }
 
-    fn restore_set_aside(&self, from: &Path, group: u64) -> Result<(), StorageError> {
+    /// The hard state must be durable before a replica takes its new ID.
+    fn store_hard_state(&self, replica: u64, state: HardState) -> Result<(), StorageError> {
+        let mut journal = self.inner.journal.lock();
+        journal.put(&[(joined_key(replica), state)])?;
+        journal.sync_point().sync().map_err(io("sync the hard state in", &self.inner.config.dir))
+    }
+
+    fn move_into_place(&self, from: &Path, group: u64) -> Result<(), StorageError> {
         let to = self.group_dir(group);
         let failed = |source| StorageError::Io {
-            operation: "move a directory back to",
+            operation: "move a directory to",
             path: to.clone(),
             source,
         };
         self.disk().rename(from, &to).map_err(failed)?;
-        for dir in [self.groups_dir(), self.inner.config.dir.join(SET_ASIDE)] {
-            self.disk().sync_dir(&dir).map_err(failed)?;
+        for dir in [to.parent(), from.parent()].into_iter().flatten() {
+            self.disk().sync_dir(dir).map_err(failed)?;
         }
         Ok(())
     }

@@ -26,9 +26,11 @@ pub(super) struct Recovered {
 
 impl Recovered {
     /// Returns the manifests to try, newest first. Those written after another recovery come last,
-    /// since they may descend from another copy of the log.
+    /// since they may descend from another copy of the log. Those from before an earlier recovery
+    /// are left out, since it may have given their offsets to other records.
     pub(super) fn candidates(&self) -> Vec<Name> {
         let mut names: Vec<Name> = self.names(Kind::Manifest).into_iter().rev().collect();
+        names.retain(|it| !may_span_recovery(leader_epoch(*it), leader_epoch(self.manifest)));
         names.sort_by_key(|it| may_span_recovery(leader_epoch(self.manifest), leader_epoch(*it)));
         names
     }
@@ -36,7 +38,17 @@ impl Recovered {
     /// Reduces a manifest to the recovered log, with the log start offset that results. Returns
     /// `None` if it lacks records that were never deleted. If the last object ends after the
     /// pointer, the caller must replace it with its [`prefix`].
-    pub(super) fn adopt(&self, mut manifest: Manifest) -> Option<Manifest> {
+    pub(super) fn adopt(&self, manifest: Manifest) -> Option<Manifest> {
+        self.reduce(manifest, false)
+    }
+
+    /// Adopts the candidate `name`. If that is the pointer's own manifest, a missing object with
+    /// remote records stays listed: it is damage, which must not cost the other objects.
+    pub(super) fn adopt_from(&self, name: Name, manifest: Manifest) -> Option<Manifest> {
+        self.reduce(manifest, name == self.manifest)
+    }
+
+    fn reduce(&self, mut manifest: Manifest, keeps_missing: bool) -> Option<Manifest> {
         let Range { start, end } = self.remote_only;
         let start = start.max(manifest.log_start_offset.min(end));
         let existing = self.names(Kind::Object);
@@ -45,7 +57,7 @@ impl Recovered {
         let usable = manifest.objects_from(start).iter().take_while(|object| {
             (object.end_offset <= self.end_offset || object.base_offset.max(start) < end)
                 && object.last_epoch <= leader_epoch(self.manifest)
-                && existing.contains(&object.name)
+                && (existing.contains(&object.name) || (keeps_missing && object.base_offset < end))
         });
         manifest.objects = usable.copied().collect();
         if manifest.objects.first().is_some_and(|first| first.base_offset > start) {
@@ -142,6 +154,26 @@ mod tests {
         listing.push((name(7), Kind::Object));
         let recovered = Recovered { manifest: name(5), end_offset: 0, remote_only: 0..0, listing };
         assert_eq!(recovered.candidates(), [6, 5, 4, 1_006, 1_005].map(name));
+    }
+
+    #[test]
+    fn manifests_from_before_an_earlier_recovery_are_not_tried() {
+        let name = |epoch| Name { generation: generations::next(0, epoch), random: 0 };
+        let listing = [6, 1_007].map(|epoch| (name(epoch), Kind::Manifest)).to_vec();
+        let recovered =
+            Recovered { manifest: name(1_008), end_offset: 0, remote_only: 0..0, listing };
+        assert_eq!(recovered.candidates(), [name(1_007)]);
+    }
+
+    #[test]
+    fn only_the_pointers_own_manifest_is_adopted_with_a_missing_object() {
+        let (own, other) = (Name::default(), Name { generation: 1, random: 0 });
+        let recovered =
+            Recovered { manifest: own, end_offset: 3, remote_only: 0..3, listing: Vec::new() };
+        let objects = vec![ListedObject { end_offset: 3, ..ListedObject::default() }];
+        let manifest = Manifest { objects, ..Manifest::default() };
+        assert_eq!(recovered.adopt_from(other, manifest.clone()), None);
+        assert_eq!(recovered.adopt_from(own, manifest.clone()), Some(manifest));
     }
 
     #[test]

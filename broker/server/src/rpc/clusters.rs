@@ -1,5 +1,5 @@
-//! ClusterService, ReplicationService and UpgradeService of one listener. The rules and permissions
-//! are in [`crate::service`].
+//! ClusterService, RecoveryService, ReplicationService and UpgradeService of one listener. The rules
+//! and permissions are in [`crate::service`].
 
 use futures::StreamExt;
 use highwater_proto::v1;
@@ -21,6 +21,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/Rebalance", context, rebalance);
     calls.unary("/highwater.v1.ClusterService/CheckHealth", context, check_health);
     calls.unary("/highwater.v1.ClusterService/Recover", context, recover);
+    calls.unary("/highwater.v1.RecoveryService/Recover", context, recover_with_uploads);
     calls.unary("/highwater.v1.ReplicationService/SetReplicationFactor", context, set_factor);
     calls.unary("/highwater.v1.UpgradeService/FinalizeUpgrade", context, finalize_upgrade);
 }
@@ -132,6 +133,14 @@ async fn recover(
     context.respond(
         context.service.cluster().recover(&caller_of(&request)?, request.into_inner()).await,
     )
+}
+
+async fn recover_with_uploads(
+    context: ListenerContext,
+    request: Request<v1::RecoveryServiceRecoverRequest>,
+) -> Result<Response<v1::RecoveryServiceRecoverResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.service.cluster().recover_with(&caller, request.into_inner()).await)
 }
 
 async fn rebalance(

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_client::{Admin, Copies, Lost};
+use highwater_client::{Admin, Copies, Lost, RecoveryPlan, UploadsChoice};
 use serde::Serialize;
 
-use super::{INTERNAL_LOSSES, caveat, describe_loss, rank};
+use super::{INTERNAL_LOSSES, StoreView, caveat, describe_loss, plan_from, rank};
 use crate::args::OutputArgs;
 use crate::commands::{RETRY_BACKOFF, Session};
 use crate::env;
@@ -29,6 +29,7 @@ struct Recovery {
     partition: u32,
     /// The node with the chosen copy; `None` if there is none.
     from: Option<u64>,
+    /// The offset of the first new record.
     end_offset: Option<i64>,
     /// Nodes that held a copy but did not respond.
     silent_nodes: Vec<u64>,
@@ -37,6 +38,14 @@ struct Recovery {
     /// Why the chosen copy may lack acknowledged events, apart from `silent_nodes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
+    #[serde(flatten)]
+    store: StoreView,
+    /// Whether the partition continues from the object store instead of the chosen copy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    continues_uploads: bool,
+    /// Which uploaded events are given up or damaged.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    upload_warnings: Vec<String>,
 }
 
 impl Recovery {
@@ -49,30 +58,54 @@ impl Recovery {
         let error = match (chosen, best) {
             (Some(_), _) => None,
             (None, Some(_)) => Some("another node has a more complete copy"),
+            (None, None) if found.uploaded.is_some() || found.store_error.is_some() => Some(
+                "no readable replica; to continue from the object store, first run 'cluster add-node' or 'remove-node' for its node",
+            ),
             (None, None) => Some(
                 "no readable copy; to restart it empty, first run 'cluster add-node' or 'remove-node' for its node",
             ),
         };
-        Self {
+        let mut recovery = Self {
             topic,
             partition,
             from: chosen.map(|copy| copy.node),
             end_offset: chosen.map(|copy| copy.end_offset),
             warning: chosen.and_then(|copy| caveat(&found, copy.node)),
-            silent_nodes: found.silent_nodes,
+            silent_nodes: found.silent_nodes.clone(),
             recovered: false,
             error: error.map(str::to_owned),
-        }
+            store: StoreView::new(&found),
+            continues_uploads: false,
+            upload_warnings: Vec::new(),
+        };
+        recovery.follow(chosen.and_then(|copy| plan_from(&found, copy.node)));
+        recovery
+    }
+
+    /// Adopts the broker's plan. Older brokers send none.
+    fn follow(&mut self, plan: Option<&RecoveryPlan>) {
+        let Some(plan) = plan else { return };
+        (self.end_offset, self.continues_uploads) = (Some(plan.end_offset), plan.continues_uploads);
+        self.upload_warnings.clone_from(&plan.warnings);
+        self.error.clone_from(&plan.obstacle);
+    }
+
+    fn is_planned(&self) -> bool {
+        self.from.is_some() && self.error.is_none()
     }
 
     fn is_coordinator(&self) -> bool {
         INTERNAL_LOSSES.iter().any(|(topic, _)| *topic == self.topic)
     }
 
-    async fn execute(&mut self, admin: &Admin) {
-        let Some(from) = self.from else { return };
-        match admin.recover(Lost::Partition(&self.topic, self.partition), from).await {
-            Ok(_) => self.recovered = true,
+    async fn execute(&mut self, admin: &Admin, choice: UploadsChoice) {
+        let Some(from) = self.from.filter(|_| self.is_planned()) else { return };
+        let lost = Lost::Partition(&self.topic, self.partition);
+        match admin.recover_with(lost, Some(from), choice).await {
+            Ok(found) => {
+                (self.recovered, self.store) = (true, StoreView::new(&found));
+                self.follow(plan_from(&found, from));
+            }
             Err(error) => self.error = Some(error.to_string()),
         }
     }
@@ -83,6 +116,7 @@ pub(crate) async fn run(
     session: &Session,
     topic: Option<String>,
     from: Option<u64>,
+    choice: UploadsChoice,
     dry_run: bool,
     out: OutputArgs,
 ) -> Result<(), Failure> {
@@ -111,8 +145,9 @@ pub(crate) async fn run(
     };
     let plans = stream::iter(lost).map(|(topic, partition)| async move {
         let context = format!("looking for copies of partition {partition} of '{topic}'");
-        let found =
-            session.with_timeout(&context, admin.copies(Lost::Partition(&topic, partition))).await;
+        // The client limits this call, which can take longer than the session's timeout.
+        let found = admin.recover_with(Lost::Partition(&topic, partition), None, choice).await;
+        let found = found.map_err(|error| Failure::from(error).context(&context));
         found.map(|found| Recovery::plan(topic, partition, found, from))
     });
     let mut recoveries: Vec<Recovery> =
@@ -122,7 +157,7 @@ pub(crate) async fn run(
             output::notice(&format!("without --dry-run, this {loss}"));
         } else {
             output::confirm(session.yes, &loss)?;
-            execute(admin, &mut recoveries).await;
+            execute(admin, &mut recoveries, choice).await;
             wait_for_leaders(admin, &recoveries).await;
         }
     }
@@ -167,11 +202,13 @@ async fn unavailable_in_cluster(
     Ok((lost, unlisted))
 }
 
-async fn execute(admin: &Admin, recoveries: &mut [Recovery]) {
+async fn execute(admin: &Admin, recoveries: &mut [Recovery], choice: UploadsChoice) {
     // Coordinators come last, because they write to the other partitions as soon as they start.
     for is_coordinator in [false, true] {
         stream::iter(recoveries.iter_mut().filter(|it| it.is_coordinator() == is_coordinator))
-            .for_each_concurrent(CONCURRENT_REQUESTS_MAX, |recovery| recovery.execute(admin))
+            .for_each_concurrent(CONCURRENT_REQUESTS_MAX, |recovery| {
+                recovery.execute(admin, choice)
+            })
             .await;
     }
 }
@@ -191,16 +228,23 @@ async fn wait_for_leaders(admin: &Admin, recoveries: &[Recovery]) {
 
 /// Returns the confirmation prompt, or `None` if there is nothing to do.
 fn describe(recoveries: &[Recovery]) -> Option<String> {
-    let planned = || recoveries.iter().filter(|it| it.from.is_some());
+    let planned = || recoveries.iter().filter(|it| it.is_planned());
     let topics: Vec<&str> = planned().map(|it| it.topic.as_str()).collect();
     let silent: BTreeSet<u64> = planned().flat_map(|it| &it.silent_nodes).copied().collect();
     let caveat = match planned().filter(|it| it.warning.is_some()).count() {
         0 => String::new(),
         warnings => format!("; {warnings} may lack acknowledged events"),
     };
+    let mut uploads = match planned().filter(|it| it.continues_uploads).count() {
+        0 => String::new(),
+        continued => format!(", and is the object store for {continued}"),
+    };
+    for Recovery { topic, partition, upload_warnings, .. } in planned() {
+        uploads.extend(upload_warnings.iter().map(|it| format!("; {topic}/{partition} {it}")));
+    }
     (!topics.is_empty()).then(|| {
         format!(
-            "resets {} to the best surviving copy, which is empty for {} of them{caveat}{}",
+            "resets {} to the best surviving copy, which is empty for {} of them{uploads}{caveat}{}",
             count(topics.len(), "partition"),
             planned().filter(|it| it.end_offset == Some(0)).count(),
             describe_loss(&Vec::from_iter(silent), &topics)
@@ -213,17 +257,25 @@ fn recovery_table(recoveries: &[Recovery]) -> String {
         return "found no partition without a leader\n".to_owned();
     }
     let rows = recoveries.iter().map(|it| {
-        let state = if it.recovered { "recovered" } else { "planned" };
-        let state = match &it.warning {
-            Some(warning) => format!("{state}; {warning}"),
-            None => state.to_owned(),
+        let mut state = match (&it.error, it.recovered, it.continues_uploads) {
+            (Some(error), ..) => vec![error.clone()],
+            (None, true, true) => vec!["recovered from the object store".to_owned()],
+            (None, true, false) => vec!["recovered".to_owned()],
+            (None, false, true) => vec!["planned from the object store".to_owned()],
+            (None, false, false) => vec!["planned".to_owned()],
         };
+        state.extend(it.store.uploaded.iter().map(|uploaded| uploaded.describe()));
+        if it.error.is_none() {
+            state.extend(it.warning.iter().chain(&it.upload_warnings).cloned());
+            let unknown = it.store.store_error.iter();
+            state.extend(unknown.map(|error| format!("the object store was not checked: {error}")));
+        }
         [
             it.topic.clone(),
             it.partition.to_string(),
             or_dash(it.from),
             or_dash(it.end_offset),
-            it.error.clone().unwrap_or(state),
+            state.join("; "),
         ]
     });
     table(&["topic", "partition", "from node", "end offset", "state"], rows)

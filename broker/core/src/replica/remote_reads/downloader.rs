@@ -96,6 +96,10 @@ impl Downloader {
         downloader
     }
 
+    pub(crate) fn store(&self) -> Arc<dyn Store> {
+        Arc::clone(&self.config.store)
+    }
+
     async fn maintain(self: Arc<Self>) {
         self.on_disk(|cache| cache.directory.clear()).await;
         loop {

@@ -1,7 +1,7 @@
 //! The pointer from a tiered partition's log to its manifest in the remote store.
 
 use highwater_proto::internal::{RemoteEntry, RemotePointerImage};
-use highwater_remote::format::Name;
+use highwater_remote::format::{Manifest, Name};
 use parking_lot::Mutex;
 use prost::Message as _;
 
@@ -34,6 +34,22 @@ pub struct RemotePointer {
 }
 
 impl RemotePointer {
+    /// Returns the pointer to `manifest`, which is stored as `name`.
+    #[doc(hidden)]
+    pub fn for_manifest(name: Name, manifest: &Manifest, local_start_offset: u64) -> Self {
+        let (first, log_start) = (manifest.objects.first(), manifest.log_start_offset);
+        let times = || manifest.objects.iter().map(|object| object.last_append_time_ms);
+        Self {
+            manifest: name,
+            start_offset: first.map_or(log_start, |object| object.base_offset),
+            end_offset: manifest.end_offset().unwrap_or(log_start),
+            bytes: manifest.bytes(),
+            oldest_time_ms: times().min().unwrap_or(0),
+            newest_time_ms: times().max().unwrap_or(0),
+            local_start_offset,
+        }
+    }
+
     pub(crate) fn from_proto(image: RemotePointerImage) -> Self {
         Self {
             manifest: Name { generation: image.generation, random: image.random },

@@ -397,7 +397,7 @@ impl Transactions {
             append_time_ms: last.position.append_time_ms,
             restarts_sequence: last.restarts_sequence,
         });
-        (!self.by_id.is_empty()).then(|| TransactionsImage {
+        (!self.by_id.is_empty() || self.forgotten_end_offset > 0).then(|| TransactionsImage {
             open: open.collect(),
             markers: markers.collect(),
             forgotten_end_offset: self.forgotten_end_offset,

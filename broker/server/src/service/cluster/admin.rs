@@ -53,14 +53,44 @@ impl ClusterService {
         request: v1::RecoverRequest,
     ) -> Result<v1::RecoverResponse, BrokerError> {
         let v1::RecoverRequest { topic, partition, from_node_id } = request;
-        let node = if topic.is_empty() {
+        self.authorize_recovery(principal, &topic).await?;
+        self.node.recover(&topic, partition, from_node_id).await
+    }
+
+    /// Does what [`Self::recover`] does, with a choice about uploaded events, which it describes.
+    pub(crate) async fn recover_with(
+        &self,
+        principal: &Principal,
+        request: v1::RecoveryServiceRecoverRequest,
+    ) -> Result<v1::RecoveryServiceRecoverResponse, BrokerError> {
+        let v1::RecoverRequest { topic, partition, from_node_id } =
+            request.target.unwrap_or_default();
+        self.authorize_recovery(principal, &topic).await?;
+        let choice = v1::UploadsChoice::try_from(request.uploads).map_err(|error| {
+            BrokerError::InvalidArgument { field: "uploads".to_owned(), why: error.to_string() }
+        })?;
+        let mut response = self.node.recover_with(&topic, partition, from_node_id, choice).await?;
+        if topic.is_empty() && from_node_id == 0 {
+            match self.node.unknown_uploads().await {
+                Ok(unknown) => response.unknown_uploads = unknown,
+                Err(why) => response.store_error = why,
+            }
+        }
+        Ok(response)
+    }
+
+    async fn authorize_recovery(
+        &self,
+        principal: &Principal,
+        topic: &str,
+    ) -> Result<(), BrokerError> {
+        if topic.is_empty() {
             // The metadata group has lost its majority, so nothing can confirm this node's view.
             self.authorizer.authorize(principal, Right::Admin, Resource::Cluster)?;
-            self.node.clone()
         } else {
-            self.authorizer.authorize_on_cluster(principal).await?
-        };
-        node.recover(&topic, partition, from_node_id).await
+            self.authorizer.authorize_on_cluster(principal).await?;
+        }
+        Ok(())
     }
 
     /// Plans the moves that would balance the cluster, and starts them if `execute` is set.

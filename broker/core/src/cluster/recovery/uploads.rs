@@ -1,0 +1,189 @@
+//! Reads what the object store holds of a partition that is being recovered (ADR 102).
+//!
+//! A recovery never changes the store. If it cannot read it, the contents are unknown, not empty.
+
+pub(in crate::cluster) mod plan;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{self, StreamExt, TryStreamExt};
+use highwater_proto::v1::{self, UploadsChoice};
+use highwater_remote::format::{partition_directory, topic_directory};
+use highwater_remote::inventory::{self, StoredPartition};
+use highwater_remote::{Store, StoreError};
+
+use self::plan::{RecoveryPlan, SurvivingCopy};
+use crate::cluster::node::Node;
+use crate::cluster::{GroupId, NodeId};
+use crate::internal_topics::is_internal;
+
+/// The wait for the store's first response, which is short because every partition waits for it.
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The limit for a series of requests. A partition's listing can have a hundred pages.
+const READ_TIMEOUT: Duration = Duration::from_secs(40);
+const CONCURRENT_TOPICS_MAX: usize = 16;
+
+/// What is known about a partition's uploads.
+pub(super) enum Uploads {
+    /// The partition cannot have any.
+    None,
+    Found(Arc<dyn Store>, StoredPartition),
+    Unknown {
+        why: String,
+        /// False if only a recovery of the metadata may have hidden that the topic is tiered.
+        is_tiered: bool,
+    },
+}
+
+impl Uploads {
+    /// Returns the highest leader epoch that has written to the store.
+    pub(super) fn highest_epoch(&self) -> u64 {
+        match self {
+            Self::Found(_, stored) => stored.highest_epoch,
+            Self::None | Self::Unknown { .. } => 0,
+        }
+    }
+
+    pub(super) fn describe(&self, response: &mut v1::RecoveryServiceRecoverResponse) {
+        match self {
+            Self::None => {}
+            Self::Unknown { why, .. } => response.store_error.clone_from(why),
+            Self::Found(_, stored) => {
+                response.uploaded = stored.histories.first().map(|history| {
+                    let mut copy = v1::UploadedCopy::default();
+                    copy.start_offset = history.offsets().start.cast_signed();
+                    copy.end_offset = history.offsets().end.cast_signed();
+                    (copy.bytes, copy.leader_epoch) = (history.bytes(), history.last_epoch());
+                    copy
+                });
+            }
+        }
+    }
+}
+
+async fn within<T>(
+    limit: Duration,
+    requests: impl Future<Output = Result<T, StoreError>>,
+) -> Result<T, String> {
+    match tokio::time::timeout(limit, requests).await {
+        Ok(result) => result.map_err(|error| error.message),
+        Err(_) => Err(format!("the store did not respond within {limit:?}")),
+    }
+}
+
+impl Node {
+    pub(super) async fn find_uploads(&self, group: GroupId) -> Uploads {
+        let metadata = self.metadata();
+        let Some((topic, partition, _)) = metadata.topics.locate(group) else {
+            return Uploads::None;
+        };
+        let is_tiered = metadata.tiering.was_tiered(&topic.name);
+        // The URL is recorded before the first upload. Recovered metadata may lack both facts.
+        let has_uploaded = is_tiered && metadata.tiering.url().is_some();
+        let may_have_forgotten = metadata.id_floor > 0
+            && !is_internal(&topic.name)
+            && self.engine().remote_store().is_some();
+        if !has_uploaded && !may_have_forgotten {
+            return Uploads::None;
+        }
+        let directory = partition_directory(&metadata.cluster_id, &topic.id, partition);
+        let read = async {
+            let store = self.cluster_store().await?;
+            let stored = within(READ_TIMEOUT, StoredPartition::read(&*store, &directory)).await?;
+            Ok::<_, String>(Uploads::Found(store, stored))
+        };
+        read.await.unwrap_or_else(|why| Uploads::Unknown { why, is_tiered })
+    }
+
+    /// Returns this node's store, if it responds and is the one that the cluster has used.
+    async fn cluster_store(&self) -> Result<Arc<dyn Store>, String> {
+        let (node, metadata) = (self.id(), self.metadata());
+        let store = self.engine().remote_store();
+        let store = store.ok_or_else(|| format!("node {node} has no remote.url"))?;
+        let listing = store.list_directories(&metadata.cluster_id);
+        let is_empty = within(FIRST_RESPONSE_TIMEOUT, listing).await?.is_empty();
+        match metadata.tiering.url() {
+            Some(url) if is_empty => Err(format!(
+                "the store of node {node} has nothing of this cluster, which uploads to {url}"
+            )),
+            _ => Ok(store),
+        }
+    }
+
+    /// Decides how a partition would continue from `copy`.
+    pub(super) async fn plan_recovery(
+        &self,
+        group: GroupId,
+        uploads: &Uploads,
+        copy: &SurvivingCopy,
+        choice: UploadsChoice,
+    ) -> RecoveryPlan {
+        match uploads {
+            Uploads::None => RecoveryPlan::from_copy(copy),
+            Uploads::Unknown { is_tiered: false, .. } if copy.history.manifest_generation == 0 => {
+                RecoveryPlan::from_copy(copy)
+            }
+            Uploads::Unknown { why, .. } => RecoveryPlan::without_store(copy, why, choice),
+            Uploads::Found(store, stored) => {
+                let history = Arc::clone(&self.metadata().log_history);
+                let truncated_since = move |epoch| history.truncated_since(group, epoch);
+                let plan = RecoveryPlan::new(&**store, stored, copy, &truncated_since, choice);
+                let plan = within(READ_TIMEOUT, plan).await;
+                plan.unwrap_or_else(|why| RecoveryPlan::without_store(copy, &why, choice))
+            }
+        }
+    }
+
+    /// Lists the partitions in the store that this node's metadata lacks.
+    #[doc(hidden)]
+    pub async fn unknown_uploads(&self) -> Result<Vec<v1::UnknownUploads>, String> {
+        let metadata = self.metadata();
+        if metadata.tiering.url().is_none() && self.engine().remote_store().is_none() {
+            return Ok(Vec::new());
+        }
+        let (store, cluster_id) = (self.cluster_store().await?, metadata.cluster_id.as_str());
+        let mut known: BTreeMap<String, usize> =
+            metadata.topics.values().map(|it| (it.id.clone(), it.partitions.len())).collect();
+        known.extend(metadata.tiering.deleted().map(|(id, _)| (id.to_owned(), usize::MAX)));
+        let find = async {
+            let mut searches = Vec::new();
+            for id in inventory::topic_ids(&*store, cluster_id).await? {
+                let partitions = known.get(&id).copied().unwrap_or(0);
+                searches.push(unknown_in_topic(&*store, cluster_id, id, partitions));
+            }
+            stream::iter(searches).buffered(CONCURRENT_TOPICS_MAX).try_collect::<Vec<_>>().await
+        };
+        Ok(within(READ_TIMEOUT, find).await?.into_iter().flatten().collect())
+    }
+}
+
+/// Describes a topic's partitions after the first `known` ones, if the store has any.
+async fn unknown_in_topic(
+    store: &dyn Store,
+    cluster_id: &str,
+    topic_id: String,
+    known: usize,
+) -> Result<Option<v1::UnknownUploads>, StoreError> {
+    let mut partitions =
+        inventory::partitions(store, &topic_directory(cluster_id, &topic_id)).await?;
+    partitions.retain(|partition| *partition as usize >= known);
+    let Some(&first) = partitions.first() else { return Ok(None) };
+    let directory = partition_directory(cluster_id, &topic_id, first);
+    let newest = StoredPartition::read(store, &directory).await?.histories.into_iter().next();
+    let mut unknown = v1::UnknownUploads::default();
+    unknown.topic = newest.map(|history| history.manifest.topic).unwrap_or_default();
+    (unknown.topic_id, unknown.partitions) = (topic_id, partitions);
+    Ok(Some(unknown))
+}
+
+/// Converts the plan for a recovery from `node`.
+pub(super) fn describe_plan(node: NodeId, plan: &RecoveryPlan) -> v1::RecoveryPlan {
+    let mut described = v1::RecoveryPlan::default();
+    (described.node_id, described.end_offset) = (node, plan.end_offset.cast_signed());
+    described.continues_uploads = plan.continuation.is_some();
+    described.warnings.clone_from(&plan.warnings);
+    described.obstacle = plan.obstacle.clone().unwrap_or_default();
+    described
+}

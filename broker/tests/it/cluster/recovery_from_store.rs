@@ -1,0 +1,126 @@
+//! Recovery of partitions whose only replica is lost: from the object store, or empty.
+
+use futures::StreamExt;
+use highwater_client::dead_letters::Letters;
+use highwater_client::queue::NewQueue;
+use highwater_client::{Admin, Client, Lost, Start, UploadsChoice};
+use highwater_remote::{Fault, MemoryStore};
+
+use super::nodes::*;
+use super::publisher::publish_each;
+use crate::harness::*;
+use crate::tiered::{remote_only, with_store};
+
+const ORDERS: Lost<'_> = Lost::Partition("orders", 0);
+
+async fn connect(nodes: &Nodes) -> Client {
+    Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap()
+}
+
+/// Creates a topic whose only replica is on node 3.
+async fn create_on_node_3(nodes: &Nodes, name: &str, is_tiered: bool) {
+    let config = if is_tiered { remote_only() } else { [].into() };
+    nodes.broker(0).node().create_assigned_topic(name, 1, 1, vec![vec![3]], config).await.unwrap();
+    nodes.wait_for_replicas(name).await;
+}
+
+async fn replace_disk_of_node_3(nodes: &mut Nodes, admin: &Admin, lost: Lost<'_>) {
+    nodes.stop(2).await;
+    nodes.wipe(2);
+    nodes.run(2).await;
+    until("the node rejoining", async || admin.add_node(3).await.is_ok()).await;
+    nodes.all_ready().await;
+    until("an empty replica", async || {
+        admin.copies(lost).await.is_ok_and(|found| !found.copies.is_empty())
+    })
+    .await;
+}
+
+async fn recover(nodes: &Nodes, admin: &Admin, lost: Lost<'_>, topic: &str) {
+    until("the recovery", async || admin.recover(lost, 3).await.is_ok()).await;
+    nodes.leader(nodes.groups(topic)[0]).await;
+}
+
+async fn until_only_remote(nodes: &Nodes, end_offset: u64) {
+    let replica = nodes.replica(2, nodes.groups("orders")[0]);
+    until("the upload", async || replica.local_start_offset() == end_offset).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partition_continues_from_the_store_and_never_assumes_that_it_is_empty() {
+    let store = MemoryStore::new();
+    let mut nodes = Nodes::start(with_store(&store)).await;
+    let client = connect(&nodes).await;
+    let admin = client.admin();
+    create_on_node_3(&nodes, "orders", true).await;
+    admin.create_queue(NewQueue::new("jobs", "orders").start(Start::Latest)).await.unwrap();
+    publish_each(&nodes, ["a", "b"].map(String::from)).await;
+    until_only_remote(&nodes, 2).await;
+    replace_disk_of_node_3(&mut nodes, &admin, ORDERS).await;
+
+    store.set_fault(Some(Fault::Unavailable));
+    until("the refusal", async || {
+        admin.recover(ORDERS, 3).await.unwrap_err().to_string().contains("--abandon-uploads")
+    })
+    .await;
+    store.set_fault(None);
+    until("the store being listed as a copy", async || {
+        let found = admin.recover_with(ORDERS, None, UploadsChoice::Fail).await.ok();
+        found
+            .and_then(|it| it.uploaded)
+            .is_some_and(|it| (it.start_offset, it.end_offset) == (0, 2))
+    })
+    .await;
+    recover(&nodes, &admin, ORDERS, "orders").await;
+    assert_eq!(publish_each(&nodes, ["c".to_owned()]).await, [2]);
+    until_only_remote(&nodes, 3).await;
+
+    replace_disk_of_node_3(&mut nodes, &admin, ORDERS).await;
+    recover(&nodes, &admin, ORDERS, "orders").await;
+    assert_eq!(publish_each(&nodes, ["d".to_owned()]).await, [3]);
+    nodes.stop(2).await;
+    nodes.run(2).await;
+    assert_eq!(values(&nodes.fetch_all(2, "orders").await), ["a", "b", "c", "d"]);
+    let mut jobs = client.queue("jobs").subscribe().await.unwrap();
+    let first = soon("a job", jobs.next()).await.unwrap().unwrap();
+    assert_eq!(first.event().value_str().unwrap(), "a");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_at_reused_offsets_are_waiting() {
+    let mut nodes = Nodes::start(stable_leaders).await;
+    let client = connect(&nodes).await;
+    let admin = client.admin();
+    create_in_small_segments(&nodes, 3).await;
+    create_on_node_3(&nodes, "letters", false).await;
+    let queue = NewQueue::new("jobs", "orders").setting("dead_letter_topic", "letters");
+    admin.create_queue(queue).await.unwrap();
+    // Rejects the job at `offset` until it is the only one with a waiting letter.
+    let fail = async |nodes: &Nodes, offset: i64| {
+        assert_eq!(publish_each(nodes, ["job".to_owned()]).await, [offset]);
+        let mut jobs = client.queue("jobs").subscribe().await.unwrap();
+        let reject_all = async {
+            while let Some(job) = jobs.next().await {
+                if let Ok(job) = job {
+                    _ = job.reject("failed").await;
+                }
+            }
+        };
+        let listed = until("the letter being listed", async || {
+            let step = admin.dead_letters(Letters::of_queue("jobs")).await.ok();
+            let letters = step.map(|step| step.letters).unwrap_or_default();
+            letters.iter().map(|it| (it.offset, it.original.as_ref().unwrap().2)).eq([(0, offset)])
+        });
+        tokio::select! {
+            () = reject_all => panic!("the queue's stream has ended"),
+            () = listed => {}
+        }
+    };
+    fail(&nodes, 0).await;
+    until("the dismissal", async || admin.dismiss(Letters::of_queue("jobs")).await.is_ok()).await;
+
+    let lost = Lost::Partition("letters", 0);
+    replace_disk_of_node_3(&mut nodes, &admin, lost).await;
+    recover(&nodes, &admin, lost, "letters").await;
+    fail(&nodes, 1).await;
+}

@@ -1,0 +1,158 @@
+//! Recovery after the loss of a majority, with the object store as one of the copies.
+
+use std::time::Duration;
+
+use highwater_proto::v1;
+use tonic::Code;
+
+use crate::admin::Admin;
+use crate::error::AdminError;
+use crate::operate::{Copies, Lost, ReplicaCopy};
+use crate::unary::{CallOptions, RetryMode};
+
+/// A node may need this long to read the store and to install the replica.
+const TIMEOUT_MIN: Duration = Duration::from_secs(90);
+
+/// What a recovery does if it cannot keep both the chosen replica's events and all uploaded ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UploadsChoice {
+    /// It fails.
+    #[default]
+    Fail,
+    /// It gives up the uploads that cannot be read, or that conflict with the replica.
+    Abandon,
+    /// It continues from the uploads that can be read, and sets a conflicting replica aside.
+    Prefer,
+}
+
+/// A tiered partition's newest history in the object store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UploadedCopy {
+    /// The first offset.
+    pub start_offset: i64,
+    /// The offset after the last uploaded record.
+    pub end_offset: i64,
+    /// The size of its objects.
+    pub bytes: u64,
+    /// The leader epoch of the last record.
+    pub leader_epoch: u64,
+}
+
+/// What a partition's recovery from one node does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecoveryPlan {
+    /// The node's ID.
+    pub node: u64,
+    /// The offset of the first new record.
+    pub end_offset: i64,
+    /// Whether the partition continues from the store instead of the node's copy.
+    pub continues_uploads: bool,
+    /// Human-readable descriptions of what is given up or damaged.
+    pub warnings: Vec<String>,
+    /// Why the recovery fails with this [`UploadsChoice`], if it does.
+    pub obstacle: Option<String>,
+}
+
+/// Partitions that have objects in the store, but are not in a node's metadata.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnknownUploads {
+    /// The topic's ID.
+    pub topic_id: String,
+    /// Its name, unless no manifest can be read.
+    pub topic: Option<String>,
+    /// The partitions.
+    pub partitions: Vec<u32>,
+}
+
+impl Admin {
+    /// Does what [`Admin::recover`] does, or without `from_node` what [`Admin::copies`] does, and
+    /// also describes the uploaded events. It may take longer than the request timeout.
+    ///
+    /// Brokers up to version 0.4.0 ignore the store, and fail any other choice than
+    /// [`UploadsChoice::Fail`] with [`Code::Unimplemented`](crate::Code).
+    pub async fn recover_with(
+        &self,
+        target: Lost<'_>,
+        from_node: Option<u64>,
+        choice: UploadsChoice,
+    ) -> Result<Copies, AdminError> {
+        let target = target.to_request(from_node.unwrap_or(0));
+        let mut request = v1::RecoveryServiceRecoverRequest::default();
+        request.target = Some(target.clone());
+        request.set_uploads(match choice {
+            UploadsChoice::Fail => v1::UploadsChoice::Unspecified,
+            UploadsChoice::Abandon => v1::UploadsChoice::Abandon,
+            UploadsChoice::Prefer => v1::UploadsChoice::Prefer,
+        });
+        let retry_mode =
+            if from_node.is_some() { RetryMode::IfNotApplied } else { RetryMode::Always };
+        let timeout = self.client.shared.config.request_timeout.max(TIMEOUT_MIN);
+        let options = CallOptions { retry_mode, ..CallOptions::waiting(timeout) };
+        let response = match self.call_with(options, request).await {
+            Err(error) if error.code() == Code::Unimplemented && choice == UploadsChoice::Fail => {
+                return Ok(Copies::of_replicas(self.call(retry_mode, target).await?));
+            }
+            response => response?.into_inner(),
+        };
+        let non_empty = |text: String| (!text.is_empty()).then_some(text);
+        let plans = response.plans.into_iter().map(|plan| RecoveryPlan {
+            node: plan.node_id,
+            end_offset: plan.end_offset,
+            continues_uploads: plan.continues_uploads,
+            warnings: plan.warnings,
+            obstacle: non_empty(plan.obstacle),
+        });
+        let unknown = response.unknown_uploads.into_iter().map(|unknown| UnknownUploads {
+            topic_id: unknown.topic_id,
+            topic: non_empty(unknown.topic),
+            partitions: unknown.partitions,
+        });
+        Ok(Copies {
+            uploaded: response.uploaded.map(|copy| UploadedCopy {
+                start_offset: copy.start_offset,
+                end_offset: copy.end_offset,
+                bytes: copy.bytes,
+                leader_epoch: copy.leader_epoch,
+            }),
+            store_error: non_empty(response.store_error),
+            plans: plans.collect(),
+            unknown_uploads: unknown.collect(),
+            ..Copies::of_replicas(response.replicas.unwrap_or_default())
+        })
+    }
+}
+
+impl Lost<'_> {
+    pub(crate) fn to_request(self, from_node_id: u64) -> v1::RecoverRequest {
+        let (topic, partition) = match self {
+            Self::Partition(topic, partition) => (topic.to_owned(), partition),
+            Self::Metadata => (String::new(), 0),
+        };
+        v1::RecoverRequest { topic, partition, from_node_id }
+    }
+}
+
+impl Copies {
+    pub(crate) fn of_replicas(response: v1::RecoverResponse) -> Self {
+        let copy = |copy: v1::ReplicaCopy| ReplicaCopy {
+            node: copy.node_id,
+            leader_epoch: copy.leader_epoch,
+            last_index: copy.last_index,
+            end_offset: copy.end_offset,
+            is_set_aside: copy.is_set_aside,
+            damage: copy.damage,
+        };
+        Self {
+            copies: response.copies.into_iter().map(copy).collect(),
+            silent_nodes: response.silent_node_ids,
+            uploaded: None,
+            store_error: None,
+            plans: Vec::new(),
+            unknown_uploads: Vec::new(),
+        }
+    }
+}

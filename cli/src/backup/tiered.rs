@@ -1,91 +1,157 @@
 //! Finds a topic in tiered storage, and presents it as a backup's copy of that topic.
 
-use std::collections::{BTreeMap, BTreeSet};
+pub(crate) mod listing;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_remote::format::{Kind, ListedObject, Manifest, Name, topic_directory};
+use highwater_remote::format::{Kind, ListedObject, Manifest, topic_directory};
+use highwater_remote::inventory::{self, History, StoredPartition};
+use serde::Serialize;
 
 use super::location::{Files, Location};
 use super::manifest::{DataFile, PartitionCopy, TopicCopy};
 use super::remote::{CONCURRENT_REQUESTS, Remote};
-use super::{Damage, ReadError, data};
+use super::{Damage, data};
 use crate::failure::{Exit, Failure};
-use crate::output::{self, notice};
+use crate::output::{self, count, human_bytes, notice};
 use crate::position::Timestamp;
 
 /// Far above any cluster's limit. It bounds the memory that a wrong manifest can claim.
 const PARTITIONS_MAX: u32 = 1 << 20;
-/// How often a partition is listed before its manifest counts as damaged.
-const LISTINGS_MAX: usize = 5;
+
+/// What to restore.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Selection<'a> {
+    pub(crate) name: &'a str,
+    /// Chooses among topics that have had the name.
+    pub(crate) id: Option<&'a str>,
+    /// The ID of the topic that is restored into, if it exists.
+    pub(crate) target_id: Option<&'a str>,
+    /// Chooses among a partition's histories, from 1 for the newest.
+    pub(crate) history: Option<u32>,
+    pub(crate) includes_deleted: bool,
+    pub(crate) skips_damaged: bool,
+}
+
+/// A topic to restore.
+pub(crate) struct Found {
+    pub(crate) cluster_id: String,
+    pub(crate) copy: TopicCopy,
+    pub(crate) files: Files,
+    pub(crate) left_out: Vec<LeftOut>,
+}
+
+/// A part of a partition's directory that is not restored.
+#[derive(Debug, Serialize)]
+pub(crate) struct LeftOut {
+    partition: u32,
+    /// `other_history`, `deleted`, `damaged` or `unlisted`.
+    reason: &'static str,
+    /// Unknown for objects that no manifest lists.
+    start_offset: Option<u64>,
+    end_offset: Option<u64>,
+    #[serde(skip)]
+    why: String,
+}
+
+impl LeftOut {
+    fn offsets(partition: u32, reason: &'static str, offsets: Range<u64>, why: String) -> Self {
+        let (start_offset, end_offset) = (Some(offsets.start), Some(offsets.end));
+        Self { partition, reason, start_offset, end_offset, why }
+    }
+}
+
+impl std::fmt::Display for LeftOut {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some((start, end)) = self.start_offset.zip(self.end_offset) {
+            write!(out, "offsets {start} to {} of ", end - 1)?;
+        }
+        write!(out, "partition {}: {}", self.partition, self.why)
+    }
+}
 
 /// A topic's directory in the store.
 struct StoredTopic {
+    cluster_id: String,
     id: String,
-    directory: String,
-    /// The newest manifest of each partition that has one.
-    manifests: BTreeMap<u32, Manifest>,
-    /// The manifests that are missing or corrupt.
-    damage: Vec<Damage>,
+    partitions: BTreeMap<u32, StoredPartition>,
 }
 
-/// Returns the topic of this name, and the objects that hold its records. `id` chooses among topics
-/// that have had the same name. With `skips_damaged`, a partition without a manifest is empty.
-/// `target_id` is the topic that is restored into, if it exists.
-pub(crate) async fn find(
-    remote: Remote,
-    name: &str,
-    id: Option<&str>,
-    target_id: Option<&str>,
-    skips_damaged: bool,
-) -> Result<(TopicCopy, Files), Failure> {
+/// Returns the selected topic, and the objects that hold its records. Fails unless those are all
+/// that the store has of it, or the selection says what to leave out.
+pub(crate) async fn find(remote: Remote, selection: Selection<'_>) -> Result<Found, Failure> {
+    let Selection { name, id, target_id, skips_damaged, .. } = selection;
     let mut found = Vec::new();
     for cluster in remote.store.list_directories("").await? {
-        let mut ids = remote.store.list_directories(&cluster).await?;
+        let mut ids = inventory::topic_ids(&*remote.store, &cluster).await?;
         ids.retain(|it| id.is_none_or(|id| it == id));
-        let topics = stream::iter(ids).map(|id| read_if_named(&remote, &cluster, id, name));
+        let topics =
+            stream::iter(ids).map(|id| StoredTopic::read(&remote, &cluster, id, Some(name)));
         let topics: Vec<_> = topics.buffered(CONCURRENT_REQUESTS).try_collect().await?;
         found.extend(topics.into_iter().flatten());
     }
-    if found.len() > 1 {
+    let (mut named, nameless): (Vec<_>, Vec<_>) =
+        found.into_iter().partition(|topic| topic.newest_manifest().is_some());
+    if named.len() > 1 {
         // The target of an interrupted restore has uploaded a part of the same records.
-        found.retain(|topic| Some(topic.id.as_str()) != target_id);
+        named.retain(|topic| Some(topic.id.as_str()) != target_id);
+    }
+    for unknown in nameless.iter().filter(|topic| Some(topic.id.as_str()) != target_id) {
+        let Some(damage) = unknown.damage(&remote).into_iter().next() else { continue };
+        let message =
+            format!("topic {} has no readable manifest, and may be '{name}': {damage}", unknown.id);
+        match named.as_slice() {
+            [] => return Err(Failure::error(message).hint("put back a copy of a manifest")),
+            [topic] if unknown.may_succeed(topic) => {
+                let hint = format!("to restore {}, add --id {}", topic.describe(), topic.id);
+                return Err(Failure::error(message).hint(hint));
+            }
+            _ => notice(&format!("warning: {message}")),
+        }
     }
     let url = &remote.url;
-    match found.as_slice() {
-        [topic] => {
-            if let Some(damage) = topic.damage.first().filter(|_| !skips_damaged) {
-                let failure = Failure::from(damage.clone());
-                return Err(failure.hint("restore the other partitions with --skip-damaged"));
-            }
-            topic.damage.iter().for_each(|damage| notice(&format!("warning: {damage}")));
-            let (copy, objects) = topic.to_copy();
-            Ok((copy, Files { tiered: Arc::new(objects), ..Files::new(Location::Bucket(remote)) }))
-        }
+    let topic = match named.as_slice() {
+        [topic] => topic,
         [] => {
             let with_id = id.map(|id| format!(" with the ID {id}")).unwrap_or_default();
-            Err(Failure::new(Exit::NotFound, format!("{url} has no tiered topic '{name}'{with_id}")).hint(
-                "give the cluster's remote.url; a deleted topic stays there for remote.delete_after_ms; for a backup, use 'backup restore'",
-            ))
+            return Err(Failure::new(Exit::NotFound, format!("{url} has no tiered topic '{name}'{with_id}")).hint(
+                "'remote list' shows what it has; a deleted topic stays there for remote.delete_after_ms; for a backup, use 'backup restore'",
+            ));
         }
         topics => {
             let topics: Vec<String> = topics.iter().map(StoredTopic::describe).collect();
             let message = format!("{url} has several topics named '{name}': {}", topics.join(", "));
-            Err(Failure::usage(message).hint("choose one with --id"))
+            return Err(Failure::usage(message).hint("choose one with --id"));
         }
+    };
+    for damage in topic.damage(&remote) {
+        if !skips_damaged {
+            return Err(Failure::from(damage).hint("restore the rest with --skip-damaged"));
+        }
+        notice(&format!("warning: {damage}"));
     }
+    topic.check_history(selection.history)?;
+    Ok(topic.select(remote, selection))
 }
 
-/// Removes the damaged objects from `copy`, and reports the offsets that become gaps.
-pub(crate) async fn drop_damaged(copy: &mut TopicCopy, files: &Files) -> Result<(), Failure> {
-    for (number, partition) in copy.partitions.iter_mut().enumerate() {
+/// Removes the damaged objects from the copy. Their offsets become gaps.
+pub(crate) async fn drop_damaged(found: &mut Found) -> Result<(), Failure> {
+    for (number, partition) in (0..).zip(&mut found.copy.partitions) {
         let mut first = partition.first_offset;
         for file in std::mem::take(&mut partition.files) {
-            let (next, scanned) = (file.next_offset, data::scan(files, &file, 0).await?);
+            let (next, scanned) = (file.next_offset, data::scan(&found.files, &file, 0).await?);
             if let Err(damage) = scanned {
-                let last = next - 1;
-                notice(&format!(
-                    "warning: skipping offsets {first} to {last} of partition {number}: {damage}"
+                let offsets = first.unsigned_abs()..next.unsigned_abs();
+                found.left_out.push(LeftOut::offsets(
+                    number,
+                    "damaged",
+                    offsets,
+                    damage.to_string(),
                 ));
                 partition.bytes -= file.bytes;
             } else {
@@ -97,204 +163,233 @@ pub(crate) async fn drop_damaged(copy: &mut TopicCopy, files: &Files) -> Result<
     Ok(())
 }
 
-/// Reads a topic's manifests, but only the first if the topic has another name.
-async fn read_if_named(
-    remote: &Remote,
-    cluster: &str,
-    id: String,
-    name: &str,
-) -> Result<Option<StoredTopic>, Failure> {
-    let directory = topic_directory(cluster, &id);
-    let (mut manifests, mut damage) = (BTreeMap::new(), Vec::new());
-    let children = remote.store.list_directories(&directory).await?;
-    for partition in children.iter().filter_map(|child| child.parse::<u32>().ok()) {
-        match ReadError::separate(
-            newest_manifest(remote, &format!("{directory}/{partition}")).await,
-        )? {
-            Ok(Some(manifest)) if manifest.topic != name => return Ok(None),
-            Ok(manifest) => manifests.extend(manifest.map(|manifest| (partition, manifest))),
-            Err(found) => damage.push(found),
-        }
-    }
-    if let Some(damage) = damage.first().filter(|_| manifests.is_empty()) {
-        notice(&format!("warning: {damage}; the name of its topic is unknown"));
-    }
-    Ok((!manifests.is_empty()).then_some(StoredTopic { id, directory, manifests, damage }))
-}
-
-/// Returns the manifest of a partition's last generation. It need not have been committed, because
-/// only committed records are uploaded.
-async fn newest_manifest(remote: &Remote, directory: &str) -> Result<Option<Manifest>, ReadError> {
-    // A running cluster deletes each manifest as soon as it has committed the next.
-    for _ in 1..LISTINGS_MAX {
-        match list_and_read(remote, directory).await {
-            Err(ReadError::Damaged(_)) => {}
-            result => return result,
-        }
-    }
-    list_and_read(remote, directory).await
-}
-
-async fn list_and_read(remote: &Remote, directory: &str) -> Result<Option<Manifest>, ReadError> {
-    let listing = remote.store.list(directory).await?;
-    let names = |wanted: Kind| -> BTreeSet<Name> {
-        let names = listing.iter().filter_map(|object| Name::parse(&object.key));
-        names.filter(|(_, kind)| *kind == wanted).map(|(name, _)| name).collect()
-    };
-    let (manifests, objects) = (names(Kind::Manifest), names(Kind::Object));
-    if manifests.is_empty() && !objects.is_empty() {
-        return Err(remote.damage(directory, "the partition has objects, but no manifest").into());
-    }
-    let generation = manifests.last().map(|name| name.generation);
-    let mut attempts = Vec::new();
-    for name in manifests.iter().filter(|name| Some(name.generation) == generation) {
-        let key = name.key(directory, Kind::Manifest);
-        let manifest = Manifest::decode(&remote.get(&key).await?);
-        attempts.push(manifest.map_err(|error| remote.format_error(&key, error))?);
-    }
-    // The sweep may have begun to delete an attempt that failed.
-    Ok(attempts.into_iter().max_by_key(|manifest| {
-        (
-            manifest.objects.iter().all(|object| objects.contains(&object.name)),
-            manifest.end_offset(),
-        )
-    }))
-}
-
 fn last_append_time_ms(manifest: &Manifest) -> Option<i64> {
     manifest.objects.last().map(|object| object.last_append_time_ms)
 }
 
+/// Returns the histories that have records, or else the newest.
+fn histories(partition: &StoredPartition) -> Vec<&History> {
+    let mut all: Vec<&History> = partition.histories.iter().collect();
+    all.retain(|history| !history.objects().is_empty() || !history.deleted.is_empty());
+    if all.is_empty() { partition.histories.iter().take(1).collect() } else { all }
+}
+
+/// Returns the offsets of a history's deleted objects, if it has any.
+fn deleted_offsets(history: &History) -> Option<Range<u64>> {
+    Some(history.deleted.first()?.base_offset..history.deleted.last()?.end_offset)
+}
+
+/// Returns why a partition's manifests may not list all of its records.
+fn manifest_damage(remote: &Remote, partition: &StoredPartition) -> Option<Damage> {
+    let is_needed = partition.is_newest_manifest_corrupt() || !partition.unlisted.is_empty();
+    if let Some((name, error)) = partition.corrupt_manifests.first().filter(|_| is_needed) {
+        return Some(remote.damage(&name.key(&partition.directory, Kind::Manifest), error));
+    }
+    let objects = count(partition.later_objects(0).len(), "object");
+    let problem = format!("the partition has {objects}, but no manifest for them");
+    partition.has_lost_manifest(0).then(|| remote.damage(&partition.directory, problem))
+}
+
 impl StoredTopic {
+    /// Reads a topic's partitions. Returns `None` as soon as it has another name than `name`.
+    async fn read(
+        remote: &Remote,
+        cluster_id: &str,
+        id: String,
+        name: Option<&str>,
+    ) -> Result<Option<Self>, Failure> {
+        let (store, directory) = (&*remote.store, topic_directory(cluster_id, &id));
+        let mut partitions = BTreeMap::new();
+        for number in remote.retry(|| inventory::partitions(store, &directory)).await? {
+            let path = format!("{directory}/{number}");
+            let partition = remote.retry(|| StoredPartition::read(store, &path)).await?;
+            let own = partition.histories.first().map(|history| history.manifest.topic.as_str());
+            if own.zip(name).is_some_and(|(own, name)| own != name) {
+                return Ok(None);
+            }
+            partitions.insert(number, partition);
+        }
+        Ok(Some(Self { cluster_id: cluster_id.to_owned(), id, partitions }))
+    }
+
+    /// Returns each partition's newest manifest.
+    fn manifests(&self) -> impl Iterator<Item = &Manifest> {
+        self.partitions.values().filter_map(|it| Some(&it.histories.first()?.manifest))
+    }
+
+    fn newest_manifest(&self) -> Option<&Manifest> {
+        self.manifests().max_by_key(|manifest| last_append_time_ms(manifest))
+    }
+
+    /// Includes the partitions that have uploaded nothing.
+    fn partition_count(&self) -> u32 {
+        let last = self.partitions.keys().next_back().map_or(1, |it| it.saturating_add(1));
+        self.manifests()
+            .map(|manifest| manifest.partitions)
+            .fold(last, u32::max)
+            .min(PARTITIONS_MAX)
+    }
+
+    fn history_count(&self) -> usize {
+        self.partitions.values().map(|partition| histories(partition).len()).max().unwrap_or(0)
+    }
+
+    fn damage(&self, remote: &Remote) -> Vec<Damage> {
+        self.partitions.values().filter_map(|it| manifest_damage(remote, it)).collect()
+    }
+
+    /// Whether this topic, whose name is unknown, can have taken over the name of `other`. Within a
+    /// cluster, such a topic starts far above the leader epochs of the deleted one.
+    fn may_succeed(&self, other: &Self) -> bool {
+        let last = other.partitions.values().map(|it| it.highest_epoch).max().unwrap_or(0);
+        self.cluster_id != other.cluster_id
+            || self.partitions.values().any(|it| it.is_far_after(last))
+    }
+
     fn describe(&self) -> String {
-        let size = output::human_bytes(self.manifests.values().map(Manifest::bytes).sum::<u64>());
-        match self.manifests.values().filter_map(last_append_time_ms).max() {
-            Some(ms) => format!("{} ({size}, events until {})", self.id, Timestamp(ms)),
-            None => format!("{} (no events)", self.id),
+        let Self { id, cluster_id, .. } = self;
+        let size = human_bytes(self.manifests().map(Manifest::bytes).sum::<u64>());
+        match self.manifests().filter_map(last_append_time_ms).max() {
+            Some(ms) => {
+                format!("{id} (cluster {cluster_id}, {size}, events until {})", Timestamp(ms))
+            }
+            None => format!("{id} (cluster {cluster_id}, no events)"),
         }
     }
 
-    /// Returns the copy and its objects. Its record counts are 0, because manifests have none.
-    fn to_copy(&self) -> (TopicCopy, BTreeMap<String, ListedObject>) {
-        let counts =
-            self.manifests.iter().map(|(number, it)| it.partitions.max(number.saturating_add(1)));
-        let (mut partitions, mut objects, mut empty) = (Vec::new(), BTreeMap::new(), Vec::new());
-        let offset = |offset: u64| i64::try_from(offset).unwrap_or(i64::MAX);
-        for number in 0..counts.max().unwrap_or(1).min(PARTITIONS_MAX) {
-            let mut copy = PartitionCopy::default();
-            if let Some(manifest) = self.manifests.get(&number) {
-                let first = manifest.objects.first().map_or(0, |object| object.base_offset);
-                let start = manifest.log_start_offset.max(first);
-                (copy.first_offset, copy.next_offset) = (offset(start), offset(start));
-                for object in manifest.objects_from(start) {
-                    let path =
-                        object.name.key(&format!("{}/{number}", self.directory), Kind::Object);
-                    objects.insert(path.clone(), *object);
-                    copy.bytes += object.batch_bytes;
-                    copy.next_offset = offset(object.end_offset);
-                    copy.files.push(DataFile {
-                        path,
-                        bytes: object.batch_bytes,
-                        records: 0,
-                        next_offset: copy.next_offset,
-                        crc32: Some(object.index_checksum),
-                        object: None,
-                    });
+    /// Fails unless it is clear which history to restore.
+    fn check_history(&self, chosen: Option<u32>) -> Result<(), Failure> {
+        let available = self.history_count();
+        if let Some(number) = chosen.filter(|number| *number as usize > available) {
+            let message = format!("there is no history {number}: the topic has only {available}");
+            return Err(Failure::usage(message));
+        }
+        let mut all = self.partitions.iter().map(|(number, it)| (number, histories(it)));
+        let Some((number, several)) = all.find(|(_, all)| chosen.is_none() && all.len() > 1) else {
+            return Ok(());
+        };
+        let described: Vec<String> =
+            (1..).zip(several).map(|(at, it)| format!("{at} ({})", describe_history(it))).collect();
+        let message = format!(
+            "partition {number} has several histories, because a recovery or a copy of the cluster reused its offsets: {}",
+            described.join(", ")
+        );
+        Err(Failure::usage(message)
+            .hint("restore each one to its own topic with --history N and --as; 1 is the newest"))
+    }
+
+    /// The copy's record counts are 0, because manifests have none.
+    fn select(&self, remote: Remote, selection: Selection<'_>) -> Found {
+        let (mut partitions, mut objects) = (Vec::new(), BTreeMap::new());
+        let (mut left_out, mut empty) = (Vec::new(), Vec::new());
+        for number in 0..self.partition_count() {
+            let stored = self.partitions.get(&number);
+            let history = stored.and_then(|it| choose(number, it, selection, &mut left_out));
+            partitions.push(match stored.zip(history) {
+                Some((stored, history)) => {
+                    to_copy(&stored.directory, history, selection.includes_deleted, &mut objects)
                 }
-            } else {
-                empty.push(number);
-            }
-            partitions.push(copy);
+                None => {
+                    empty.push(number);
+                    PartitionCopy::default()
+                }
+            });
         }
         if !empty.is_empty() {
-            notice(&format!(
-                "warning: there is nothing to restore in partition {}",
-                output::list(&empty)
-            ));
+            let empty = output::list(&empty);
+            notice(&format!("warning: there is nothing to restore in partition {empty}"));
         }
-        let newest = self.manifests.values().max_by_key(|manifest| last_append_time_ms(manifest));
-        let config = newest.map(|manifest| manifest.config.clone()).unwrap_or_default();
+        let config = self.newest_manifest().map(|it| it.config.clone()).unwrap_or_default();
         let id = self.id.clone();
-        (
-            TopicCopy { id, replication_factor: 0, config, partitions, schedules: Vec::new() },
-            objects,
-        )
+        Found {
+            cluster_id: self.cluster_id.clone(),
+            copy: TopicCopy {
+                id,
+                replication_factor: 0,
+                config,
+                partitions,
+                schedules: Vec::new(),
+            },
+            files: Files { tiered: Arc::new(objects), ..Files::new(Location::Bucket(remote)) },
+            left_out,
+        }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use futures::executor::block_on;
-    use highwater_client::StoredBatch;
-    use highwater_remote::MemoryStore;
-    use highwater_remote::format::ObjectBuilder;
+fn describe_history(history: &History) -> String {
+    let Range { start, end } = history.offsets();
+    match last_append_time_ms(&history.manifest).filter(|_| start < end) {
+        Some(ms) => format!("offsets {start} to {}, until {}", end - 1, Timestamp(ms)),
+        None => "only deleted events".to_owned(),
+    }
+}
 
-    use super::*;
-
-    /// Stores a generation of partition 1 of 2, with one object for each offset from 1 to `end`.
-    fn upload(store: &MemoryStore, topic: &str, id: &str, end: u64) -> String {
-        let directory = format!("cluster/{id}/1");
-        let name = |generation| Name { generation, random: 0 };
-        let mut manifest =
-            Manifest { topic: topic.to_owned(), partitions: 2, ..Manifest::default() };
-        for offset in 1..end {
-            let batch = StoredBatch::from_values(offset.cast_signed(), [(0, vec![1])]).unwrap();
-            let mut builder = ObjectBuilder::default();
-            builder.push(batch.bytes(), 1, 0).unwrap();
-            let (listed, bytes) = builder.finish(name(offset)).unwrap();
-            store.insert(&listed.name.key(&directory, Kind::Object), bytes);
-            manifest.objects.push(listed);
+/// Returns the selected history, or the oldest if the partition has fewer. Records what else it has.
+fn choose<'a>(
+    number: u32,
+    partition: &'a StoredPartition,
+    selection: Selection<'_>,
+    left_out: &mut Vec<LeftOut>,
+) -> Option<&'a History> {
+    if !partition.unlisted.is_empty() {
+        let objects = count(partition.unlisted.len(), "object");
+        let size = human_bytes(partition.unlisted.values().sum::<u64>());
+        left_out.push(LeftOut {
+            partition: number,
+            reason: "unlisted",
+            start_offset: None,
+            end_offset: None,
+            why: format!("{objects} ({size}) in no manifest, as after an interrupted upload"),
+        });
+    }
+    let all = histories(partition);
+    let position = (selection.history.unwrap_or(1) as usize).min(all.len()).checked_sub(1)?;
+    for (other, history) in all.iter().enumerate() {
+        if other != position && !history.offsets().is_empty() {
+            let why = format!("another history, which --history {} restores", other + 1);
+            left_out.push(LeftOut::offsets(number, "other_history", history.offsets(), why));
         }
-        let key = name(end).key(&directory, Kind::Manifest);
-        store.insert(&key, manifest.encode().unwrap());
-        key
     }
-
-    fn find_orders(store: &MemoryStore, id: Option<&str>) -> Result<(TopicCopy, Files), Failure> {
-        block_on(find(Remote::in_memory(store), "orders", id, None, false))
+    if let Some(offsets) = deleted_offsets(all[position]).filter(|_| !selection.includes_deleted) {
+        let why = "deleted by retention or a trim; --include-deleted restores them".to_owned();
+        left_out.push(LeftOut::offsets(number, "deleted", offsets, why));
     }
+    Some(all[position])
+}
 
-    #[test]
-    fn newest_manifest_is_used_and_never_replaced_by_an_older_one() {
-        let store = MemoryStore::new();
-        upload(&store, "payments", "a", 9);
-        upload(&store, "orders", "b", 2);
-        let newest = upload(&store, "orders", "b", 4);
-        let (copy, files) = find_orders(&store, None).unwrap();
-        let bounds: Vec<_> =
-            copy.partitions.iter().map(|it| it.first_offset..it.next_offset).collect();
-        assert_eq!(bounds, [0..0, 1..4]);
-
-        let file = &copy.partitions[1].files[2];
-        assert_eq!(block_on(data::scan(&files, file, 0)).unwrap().unwrap().records, 1);
-        store.insert(&file.path, store.object(&copy.partitions[1].files[1].path).unwrap());
-        block_on(data::scan(&files, file, 0)).unwrap().unwrap_err();
-
-        store.insert(&newest, "damaged".into());
-        assert!(find_orders(&store, None).is_err());
+/// Presents a history as a saved partition, and adds its objects to `objects` by their keys.
+fn to_copy(
+    directory: &str,
+    history: &History,
+    includes_deleted: bool,
+    objects: &mut BTreeMap<String, ListedObject>,
+) -> PartitionCopy {
+    let offset = |offset: u64| i64::try_from(offset).unwrap_or(i64::MAX);
+    let Range { start, end } = history.offsets();
+    let (listed, start) = if includes_deleted {
+        let listed = [&history.deleted[..], &history.manifest.objects[..]].concat();
+        let start = listed.first().map_or(start, |first| first.base_offset);
+        (listed, start)
+    } else {
+        (history.objects().to_vec(), start)
+    };
+    let mut copy = PartitionCopy {
+        first_offset: offset(start),
+        next_offset: offset(end),
+        ..Default::default()
+    };
+    for object in listed {
+        let path = object.name.key(directory, Kind::Object);
+        objects.insert(path.clone(), object);
+        copy.bytes += object.batch_bytes;
+        copy.files.push(DataFile {
+            path,
+            bytes: object.batch_bytes,
+            records: 0,
+            next_offset: offset(object.end_offset),
+            crc32: Some(object.index_checksum),
+            object: None,
+        });
     }
-
-    #[test]
-    fn damage_is_skipped_only_on_request() {
-        let store = MemoryStore::new();
-        upload(&store, "orders", "a", 4);
-        store.insert(&Name::default().key("cluster/a/0", Kind::Object), "unlisted".into());
-        assert!(find_orders(&store, None).is_err_and(|it| it.message().contains("no manifest")));
-        let (mut copy, files) =
-            block_on(find(Remote::in_memory(&store), "orders", None, None, true)).unwrap();
-        store.remove(&copy.partitions[1].files[1].path);
-        block_on(drop_damaged(&mut copy, &files)).unwrap();
-        assert!(copy.partitions[1].files.iter().map(|file| file.next_offset).eq([2, 4]));
-    }
-
-    #[test]
-    fn reused_name_requires_an_id() {
-        let store = MemoryStore::new();
-        upload(&store, "orders", "a", 2);
-        upload(&store, "orders", "b", 3);
-        assert!(find_orders(&store, None).is_err_and(|it| it.message().contains("several topics")));
-        assert_eq!(find_orders(&store, Some("a")).unwrap().0.partitions[1].next_offset, 2);
-        let resumed = block_on(find(Remote::in_memory(&store), "orders", None, Some("a"), false));
-        assert_eq!(resumed.unwrap().0.id, "b");
-    }
+    copy
 }

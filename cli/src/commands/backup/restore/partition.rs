@@ -78,8 +78,18 @@ impl fmt::Display for Target<'_> {
 }
 
 impl Target<'_> {
-    /// Fills the partition from `position`. The records before it must already match the backup.
-    pub(super) async fn restore(&self, mut position: i64) -> Result<(), Failure> {
+    /// Fills the partition from `position`, and restores its log start offset.
+    pub(super) async fn restore(&self, position: i64) -> Result<(), Failure> {
+        self.fill(position).await?;
+        if self.start > 0 {
+            let trim = self.admin.trim(self.topic, self.partition, Start::Offset(self.start));
+            self.session.with_timeout(&format!("trimming {self}"), trim).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the records from `position` on. Those before it must already match the backup.
+    pub(super) async fn fill(&self, mut position: i64) -> Result<(), Failure> {
         let mut batches = self.saved_batches(position);
         let mut next = batches.next_batch().await?;
         while position < self.copy.next_offset {
@@ -98,10 +108,6 @@ impl Target<'_> {
             };
             self.write(position, &request, to).await?;
             position = to;
-        }
-        if self.start > 0 {
-            let trim = self.admin.trim(self.topic, self.partition, Start::Offset(self.start));
-            self.session.with_timeout(&format!("trimming {self}"), trim).await?;
         }
         Ok(())
     }
@@ -163,7 +169,7 @@ impl Target<'_> {
     }
 
     /// Compares `from..to` with the backup, ignoring the empty batches that stand for gaps.
-    async fn matches(&self, mut from: i64, to: i64) -> Result<bool, Failure> {
+    pub(super) async fn matches(&self, mut from: i64, to: i64) -> Result<bool, Failure> {
         if from >= to {
             return Ok(true);
         }
@@ -195,7 +201,11 @@ impl Target<'_> {
         PartitionBatches::new(self.files, &self.copy.files, from.max(self.start))
     }
 
-    async fn fetch(&self, from: Start, bytes_max: u32) -> Result<FetchedBatches, Failure> {
+    pub(super) async fn fetch(
+        &self,
+        from: Start,
+        bytes_max: u32,
+    ) -> Result<FetchedBatches, Failure> {
         let Self { topic, topic_id, partition, .. } = *self;
         let fetch = self.admin.fetch_batches_by_id(topic, topic_id, partition, from, bytes_max);
         self.session.with_timeout(&format!("reading {self}"), fetch).await

@@ -95,6 +95,20 @@ fn listed_ranges(offset: i64, metadata: &str) -> Option<Vec<Range<i64>>> {
     words.map(range).collect()
 }
 
+/// Removes the offsets from `end` on, if `committed` is a set of returned letters. After a recovery,
+/// new letters get those offsets.
+pub(super) fn truncate(committed: &mut CommittedOffset, end: i64) {
+    if listed_ranges(committed.offset, &committed.metadata).is_none() {
+        return;
+    }
+    let mut set = ReturnedOffsets::decode(committed.offset, &committed.metadata);
+    set.ranges.retain_mut(|range| {
+        range.end = range.end.min(end);
+        !range.is_empty()
+    });
+    (committed.offset, committed.metadata) = set.encode();
+}
+
 /// If `new` is a set of returned letters, adds those of `known` to it. The coordinator does this, so
 /// that concurrent requests on different nodes do not undo each other.
 pub(super) fn merge(new: &mut NewOffset, known: &CommittedOffset) {
@@ -124,6 +138,23 @@ mod tests {
         let overflow = "returned 12 9223372036854775807+1";
         for metadata in ["", "note", "returned 11 3+2", "returned 12 3+2 -1+1", overflow] {
             assert_eq!(ReturnedOffsets::decode(12, metadata).encode(), (12, "returned 12".into()));
+        }
+    }
+
+    #[test]
+    fn recovery_forgets_the_returned_letters_that_it_lost() {
+        for (end, expected) in [(16, "returned 12 3+1 7+0"), (10, "returned 10 7+0")] {
+            let mut committed = CommittedOffset {
+                offset: 12,
+                topic_id: "id".into(),
+                metadata: "returned 12 3+2 7+0".into(),
+                committed_at_ms: 0,
+                leader_epoch: None,
+                recovery_epoch: 0,
+                mirror_round: None,
+            };
+            truncate(&mut committed, end);
+            assert_eq!((committed.offset, &*committed.metadata), (end.min(12), expected));
         }
     }
 

@@ -200,7 +200,10 @@ pub(super) fn perform<'a>(
                 if view.metadata_index >= metadata_index && view.topics.locate(target).is_none() {
                     return RelayResult::TargetDeleted;
                 }
-                send(leader, &definition, reader, target, &route, letters).await
+                match follow_recovery(leader, id, target).await {
+                    Ok(()) => send(leader, &definition, reader, target, &route, letters).await,
+                    Err(error) => Err(error),
+                }
             }
         };
         result.unwrap_or_else(|error| {
@@ -293,6 +296,18 @@ async fn prepare(
     };
     let intent = Intent { target, metadata_index: view.metadata_index, producer_id, offsets };
     Ok(RelayResult::Prepared { intent: Some(intent), rejected })
+}
+
+/// Makes sure that no letter arrives at a closed offset, where it would be hidden. That can happen
+/// only if a recovery has truncated the dead-letter partition.
+async fn follow_recovery(leader: &Leader, id: QueueId, target: GroupId) -> Result<(), BrokerError> {
+    if leader.deps().node.shared_view().log_history.recovery_epoch(target) == 0 {
+        return Ok(());
+    }
+    let Some(log) = LetterLog::open(leader.deps(), target).await? else { return Ok(()) };
+    let end = log.offsets.end;
+    let called = leader.call(id, |queue| queue.forget_letters_from(target, end)).await?;
+    leader.wait_for_commit(called.awaited_entry).await
 }
 
 async fn send(

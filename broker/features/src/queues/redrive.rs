@@ -18,8 +18,8 @@ use super::letter_log::LetterLog;
 use super::machine::{LetterIndex, Outcome, Queue, Reopening, Selection};
 use super::partition::QueuePartition;
 use super::reader::{Reader, offset_of};
-use crate::cluster::Node;
 use crate::cluster::topic_config::{TimestampPolicy, is_being_restored};
+use crate::cluster::{GroupId, Node};
 use crate::error::BrokerError;
 use crate::replica::{Conditions, MaySync, OffsetSet, stamp_idempotency_key};
 
@@ -200,6 +200,7 @@ impl QueuePartition {
             None => None,
         };
         let offsets = log.as_ref().map_or(0..0, |log| log.offsets.clone());
+        index.follow_recovery(self.recovery_epoch(group.unwrap_or(0)));
         self.call(|queue| index.follow(queue, group.unwrap_or(0), offsets.clone())).await?;
         if log.is_none() {
             index.expire(0..u64::MAX);
@@ -214,8 +215,16 @@ impl QueuePartition {
                 records.iter().filter_map(|it| Some((offset_of(it), origin.original_of(it)?)));
             index.read(own, next);
         }
-        self.call(|queue| index.count_expired(queue, written)).await?;
+        // A mirror adds letters that the queue does not count, so a stored count would go stale.
+        if !leader.deps().node.shared_view().mirrors.is_read_only(&leader.topic) {
+            self.call(|queue| index.count_expired(queue, written)).await?;
+        }
         Ok(log)
+    }
+
+    /// Returns the leader epoch of a partition's last recovery, or 0.
+    fn recovery_epoch(&self, group: GroupId) -> u64 {
+        self.leader.deps().node.shared_view().log_history.recovery_epoch(group)
     }
 
     /// Counts the waiting letters. They are read only if some of the `stored` number may have
@@ -437,6 +446,10 @@ impl Pass<'_> {
         push_copy(&mut builder, letter, &[], leader.now().wall_ms)?;
         let group = self.source.call(|queue| queue.letter_group()).await?.unwrap_or(0);
         let mut key = format!("redrive\n{}\n{group}\n{}", self.source.id, letter.offset);
+        // A recovery gives the offset to another letter.
+        if let epoch @ 1.. = self.source.recovery_epoch(group) {
+            key += &format!("\nrecovery {epoch}");
+        }
         if self.request.again {
             key += &format!("\n{}", leader.now().wall_ms);
         }

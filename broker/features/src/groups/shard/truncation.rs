@@ -8,6 +8,7 @@ use super::super::commands::FetchedOffsets;
 use super::super::context::Context;
 use super::super::engine::TopicPartition;
 use super::super::offsets::{CommittedOffset, NewOffset};
+use super::super::returned;
 use super::super::state::{GroupState, PendingOutput};
 use super::Shard;
 use crate::cluster::{GroupId, SharedView};
@@ -109,12 +110,15 @@ fn rewound(
 ) -> Option<CommittedOffset> {
     let raft_group = raft_group(view, &topic_partition.0, topic_partition.1)?;
     let end = view.log_history.truncated_since(raft_group, committed.recovery_epoch)?;
-    let offset = committed.offset.min(i64::try_from(end).unwrap_or(i64::MAX));
+    let end = i64::try_from(end).unwrap_or(i64::MAX);
+    let mut truncated = committed.clone();
+    returned::truncate(&mut truncated, end);
+    let offset = truncated.offset.min(end);
     Some(CommittedOffset {
         offset,
         leader_epoch: committed.leader_epoch.filter(|_| offset == committed.offset),
         recovery_epoch: view.log_history.recovery_epoch(raft_group),
-        ..committed.clone()
+        ..truncated
     })
 }
 

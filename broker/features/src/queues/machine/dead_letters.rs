@@ -136,6 +136,17 @@ impl Queue {
         self.set_redriven(RedrivenLetters { group, offsets, closed_count });
     }
 
+    /// Reopens the offsets from `end` on in the dead-letter partition `group`, which a recovery has
+    /// truncated. New letters get those offsets.
+    pub(in crate::queues) fn forget_letters_from(&mut self, group: GroupId, end: u64) {
+        let Some(stored) = self.redriven().filter(|it| it.group == group).cloned() else { return };
+        let mut closed: OffsetSet = OffsetSet::decode(&stored.offsets).collect();
+        if closed.end() > end {
+            closed.remove(end..closed.end());
+            self.set_redriven(RedrivenLetters { offsets: closed.encode(), ..stored });
+        }
+    }
+
     pub(super) fn closed_count(&self) -> Option<i64> {
         self.redriven().map_or(Some(0), |it| it.closed_count)
     }

@@ -21,6 +21,8 @@ use crate::replica::queue_limits::REDRIVEN_RANGES_MAX;
 #[derive(Debug, Default)]
 pub(in crate::queues) struct LetterIndex {
     group: GroupId,
+    /// The leader epoch of that partition's last recovery.
+    recovery_epoch: u64,
     /// Includes other queues' letters next to closed ones, to keep the ranges few.
     closed: OffsetSet,
     read_to: u64,
@@ -36,12 +38,20 @@ pub(in crate::queues) struct LetterIndex {
 }
 
 impl LetterIndex {
+    /// Drops what was read before the dead-letter partition's last recovery.
+    pub(in crate::queues) fn follow_recovery(&mut self, recovery_epoch: u64) {
+        if self.recovery_epoch != recovery_epoch {
+            *self = Self { recovery_epoch, uses: self.uses, ..Self::default() };
+        }
+    }
+
     /// Prepares for reading the dead-letter partition `group`, which retains the offsets `log`.
     pub(in crate::queues) fn follow(&mut self, queue: &Queue, group: GroupId, log: Range<u64>) {
         let stored = queue.redriven().filter(|it| it.group == group);
         let closed = stored.map(|it| OffsetSet::decode(&it.offsets).collect()).unwrap_or_default();
         if self.group != group || self.closed != closed {
-            *self = Self { group, closed, uses: self.uses, ..Self::default() };
+            let Self { recovery_epoch, uses, .. } = *self;
+            *self = Self { group, recovery_epoch, closed, uses, ..Self::default() };
         }
         self.read_to = self.read_to.max(log.start);
         self.expire(0..log.start);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::store::key_prefix;
-use crate::{ErrorKind, Store, StoreError};
+use crate::{ETag, ErrorKind, Store, StoreError};
 
 const CONTENT: &[u8] = b"Highwater wrote this object to test the store. It can be deleted.\n";
 
@@ -51,30 +51,66 @@ pub async fn diagnose(store: &dyn Store, directory: &str) -> Vec<Check> {
     checks
 }
 
-/// Fails unless the store enforces both conditions of [`Store::put_if`]. Some stores accept the
-/// headers and ignore them. `key` names the temporary object, and must be unique.
+/// Fails unless [`Store::put_if`] accepts both of its conditions when they hold, and rejects them
+/// when they do not. Some stores ignore the headers. `key` names the temporary object, and must be
+/// unique.
 pub async fn check_conditional_writes(store: &dyn Store, key: &str) -> Result<(), StoreError> {
     let probe = async {
-        let stale = store.put(key, Bytes::from_static(b"\n")).await?;
-        store.put(key, Bytes::from_static(CONTENT)).await?;
-        for (header, expected) in [("If-None-Match", None), ("If-Match", Some(&stale))] {
-            match store.put_if(key, Bytes::from_static(CONTENT), expected).await {
-                Err(error) if error.kind == ErrorKind::Conflict => {}
-                Err(error) => return Err(error),
-                Ok(_) => {
-                    return Err(StoreError::config(format!(
-                        "the store ignores {header} on writes, so concurrent commands could \
-                         overwrite each other; use a store with conditional writes"
-                    )));
-                }
-            }
+        let first = expect_success(store, key, b"\n", None).await?;
+        expect_conflict(store, key, None).await?;
+        if store.get_tagged(key).await?.1 != first {
+            return Err(unsupported("returns different ETags from a write and a read"));
         }
-        Ok(())
+        expect_success(store, key, CONTENT, Some(&first)).await?;
+        expect_conflict(store, key, Some(&first)).await
     };
     let result = probe.await;
     // Credentials that may only add objects are sufficient.
     _ = store.delete(key).await;
     result
+}
+
+async fn expect_success(
+    store: &dyn Store,
+    key: &str,
+    content: &'static [u8],
+    expected: Option<&ETag>,
+) -> Result<ETag, StoreError> {
+    match store.put_if(key, Bytes::from_static(content), expected).await {
+        Err(error) if error.kind == ErrorKind::Conflict => {}
+        result => return result,
+    }
+    // A request that was retried conflicts with its own first attempt.
+    match store.get_tagged(key).await {
+        Ok((stored, etag)) if stored == content => Ok(etag),
+        Err(error) if error.kind != ErrorKind::NotFound => Err(error),
+        Ok(_) | Err(_) => Err(unsupported(&format!("rejects a correct {}", header(expected)))),
+    }
+}
+
+async fn expect_conflict(
+    store: &dyn Store,
+    key: &str,
+    expected: Option<&ETag>,
+) -> Result<(), StoreError> {
+    match store.put_if(key, Bytes::from_static(CONTENT), expected).await {
+        Err(error) if error.kind == ErrorKind::Conflict => Ok(()),
+        Err(error) => Err(error),
+        Ok(_) => Err(unsupported(&format!(
+            "ignores {} on writes, so concurrent commands could overwrite each other",
+            header(expected)
+        ))),
+    }
+}
+
+fn header(expected: Option<&ETag>) -> &'static str {
+    if expected.is_some() { "If-Match" } else { "If-None-Match" }
+}
+
+fn unsupported(problem: &str) -> StoreError {
+    StoreError::config(format!(
+        "the store {problem}; use a store with conditional writes, or a directory"
+    ))
 }
 
 #[cfg(test)]

@@ -6,22 +6,31 @@ mod errors;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod writes;
 
 use std::fmt;
 use std::ops::Range;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::try_join_all;
 use futures::{FutureExt, TryStreamExt};
 use object_store::aws::AmazonS3;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
+use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 
+use self::writes::{Quirks, retry_throttled};
 use crate::store::key_prefix;
 use crate::{ETag, ErrorKind, ObjectInfo, Operation, Store, StoreConfig, StoreError, StoreUrl};
 
+/// The number of directories that are checked for objects concurrently.
+const CONCURRENT_LISTINGS: usize = 16;
+
 pub(crate) struct S3Store {
     client: AmazonS3,
+    checksum_client: AmazonS3,
+    quirks: Quirks,
     url: StoreUrl,
     /// Empty, or ends with a slash.
     prefix: String,
@@ -33,8 +42,9 @@ impl S3Store {
         bucket: &str,
         prefix: &str,
     ) -> Result<Self, StoreError> {
-        let client = builder::client(config, bucket)?;
-        Ok(Self { client, url: config.url.clone(), prefix: key_prefix(prefix) })
+        let (client, checksum_client) = builder::clients(config, bucket)?;
+        let (url, prefix) = (config.url.clone(), key_prefix(prefix));
+        Ok(Self { client, checksum_client, quirks: Quirks::default(), url, prefix })
     }
 
     fn path(&self, key: &str) -> Result<Path, StoreError> {
@@ -58,19 +68,19 @@ impl S3Store {
         request.await.map_err(|error| errors::explain(operation, &self.object_url(key), &error))
     }
 
-    async fn write(&self, key: &str, bytes: Bytes, mode: PutMode) -> Result<ETag, StoreError> {
-        let (client, path) = (self.client.clone(), self.path(key)?);
-        let mut put =
-            async move { client.put_opts(&path, bytes.into(), mode.into()).await }.boxed();
-        let request = async move {
-            // The first poll hashes the whole payload, which would stall the thread's other tasks.
-            match tokio::task::spawn_blocking(move || ((&mut put).now_or_never(), put)).await {
-                Ok((Some(result), _)) => result,
-                Ok((None, put)) => put.await,
-                Err(error) => Err(error.into()),
-            }
-        };
-        Ok(etag(self.request(Operation::Put, key, request).await?.e_tag.as_deref()))
+    /// Whether a directory has objects. Stores also list directories that have only delete markers
+    /// or other empty directories.
+    async fn has_objects(&self, parent: &str, directory: &Path) -> Result<bool, StoreError> {
+        let prefix = format!("{directory}/");
+        let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
+        let request = self.client.list_paginated(Some(&prefix), options);
+        let page = self.request(Operation::List, parent, request).await?;
+        if !page.result.objects.is_empty() {
+            return Ok(true);
+        }
+        // A store may have counted a delete marker towards the page's size.
+        let mut listing = self.client.list(Some(directory));
+        Ok(self.request(Operation::List, parent, listing.try_next()).await?.is_some())
     }
 }
 
@@ -92,10 +102,10 @@ impl Store for S3Store {
         bytes: Bytes,
         expected: Option<&ETag>,
     ) -> Result<ETag, StoreError> {
-        let mode = expected.map_or(PutMode::Create, |ETag(tag)| {
-            PutMode::Update(UpdateVersion { e_tag: Some(format!("\"{tag}\"")), version: None })
-        });
-        self.write(key, bytes, mode).await
+        match expected {
+            Some(expected) => self.replace(key, bytes, expected).await,
+            None => self.write(key, bytes, PutMode::Create).await,
+        }
     }
 
     async fn get_tagged(&self, key: &str) -> Result<(Bytes, ETag), StoreError> {
@@ -142,18 +152,32 @@ impl Store for S3Store {
         let path = self.path(directory)?;
         let request = self.client.list_with_delimiter(Some(&path));
         let paths = self.request(Operation::List, directory, request).await?.common_prefixes;
-        let mut names: Vec<_> =
-            paths.iter().filter_map(Path::filename).map(str::to_owned).collect();
+        let mut names = Vec::new();
+        for paths in paths.chunks(CONCURRENT_LISTINGS) {
+            let mut checks = Vec::new();
+            for path in paths {
+                checks.push(self.has_objects(directory, path));
+            }
+            let results = try_join_all(checks).await?;
+            for (path, has_objects) in paths.iter().zip(results) {
+                names.extend(path.filename().filter(|_| has_objects).map(str::to_owned));
+            }
+        }
         names.sort_unstable();
         Ok(names)
     }
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
         let path = self.path(key)?;
-        match self.request(Operation::Delete, key, self.client.delete(&path)).await {
+        let request = retry_throttled(|| self.client.delete(&path).boxed());
+        match self.request(Operation::Delete, key, request).await {
             Err(error) if error.kind == ErrorKind::NotFound => Ok(()),
             result => result,
         }
+    }
+
+    fn warning(&self) -> Option<&'static str> {
+        self.quirks.warning()
     }
 }
 

@@ -40,11 +40,17 @@ pub trait Store: Debug + Send + Sync {
     /// Lists the objects at any depth below a directory, in key order. `""` is the root.
     async fn list(&self, directory: &str) -> Result<Vec<ObjectInfo>, StoreError>;
 
-    /// Lists the names of the directories directly below a directory, in order.
+    /// Lists the names of the directories directly below a directory, in order. A directory exists
+    /// only while it has objects.
     async fn list_directories(&self, directory: &str) -> Result<Vec<String>, StoreError>;
 
     /// Deletes an object. Succeeds if it is missing.
     async fn delete(&self, key: &str) -> Result<(), StoreError>;
+
+    /// Returns advice about the bucket's settings, as far as earlier writes have revealed them.
+    fn warning(&self) -> Option<&'static str> {
+        None
+    }
 }
 
 /// An entity tag, without quotes. It changes with an object's content, but **equal content can have
@@ -72,7 +78,7 @@ pub enum ErrorKind {
     Conflict,
     /// The credentials are missing, wrong or expired.
     Credentials,
-    /// The credentials lack a permission.
+    /// The credentials lack a permission, or a retention rule protects the object.
     Denied,
     /// The bucket does not exist.
     NoBucket,

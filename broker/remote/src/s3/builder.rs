@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use highwater_proto::bounded;
 use http::Uri;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::{BackoffConfig, RetryConfig};
 use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -43,7 +43,11 @@ const ROLE_VARIABLES: [(&str, Key); 7] = [
 
 const CA_FILE_MIB_MAX: u32 = 4;
 
-pub(super) fn client(config: &StoreConfig, bucket: &str) -> Result<AmazonS3, StoreError> {
+/// Returns a client, and one with the same credentials that adds a checksum header to each write.
+pub(super) fn clients(
+    config: &StoreConfig,
+    bucket: &str,
+) -> Result<(AmazonS3, AmazonS3), StoreError> {
     let address = bucket_address(config, bucket)?;
     let is_https = address.starts_with("https:");
     let mut roots = RootCertStore::empty();
@@ -71,9 +75,15 @@ pub(super) fn client(config: &StoreConfig, bucket: &str) -> Result<AmazonS3, Sto
         .with_retry(RETRY)
         .with_http_connector(Connector::new(roots, Arc::clone(&skew))?);
     let builder = with_credentials(builder, &config.credentials)?;
-    let client = builder.build().map_err(|error| StoreError::config(error.to_string()))?;
+    let build = |builder: AmazonS3Builder| {
+        builder.build().map_err(|error| StoreError::config(error.to_string()))
+    };
+    let client = build(builder.clone())?;
     skew.set_credentials(client.credentials());
-    Ok(client)
+    // The signature needs the same hash, so this checksum costs the client nothing.
+    let builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    let checksum_client = build(builder.with_credentials(Arc::clone(client.credentials())))?;
+    Ok((client, checksum_client))
 }
 
 /// Sets the credentials. A builder without keys would query the instance metadata service, so only

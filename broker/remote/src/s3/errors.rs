@@ -35,6 +35,10 @@ pub(super) fn explain(operation: Operation, url: &str, error: &object_store::Err
         }
         (_, "RequestTimeTooSkewed") => (ErrorKind::Credentials, "correct this machine's clock"),
         (_, "AuthorizationHeaderMalformed") => (ErrorKind::Config, "check the region"),
+        (_, "ObjectLockedByBucketPolicy" | "RetentionPolicyNotMet") => (
+            ErrorKind::Denied,
+            "a retention rule forbids replacing or deleting it; exempt this prefix, or use another bucket",
+        ),
         (401, _) => (ErrorKind::Credentials, "check the keys and endpoint"),
         (403, _) => (ErrorKind::Denied, grant.as_str()),
         // A write finds no object only if it has the condition If-Match.
@@ -52,6 +56,18 @@ pub(super) fn explain(operation: Operation, url: &str, error: &object_store::Err
         _ => (ErrorKind::Config, ""),
     };
     StoreError::new(kind, if advice.is_empty() { failed } else { format!("{failed}; {advice}") })
+}
+
+/// Whether the store considers the request invalid, which is also its response to a missing checksum.
+pub(super) fn is_bad_request(error: &object_store::Error) -> bool {
+    response(error).is_some_and(|(status, body)| {
+        status == 400 && element(body, "Code") != Some("RequestTimeout")
+    })
+}
+
+pub(super) fn is_throttled(error: &object_store::Error) -> bool {
+    response(error)
+        .is_some_and(|(status, body)| status == 429 || element(body, "Code") == Some("SlowDown"))
 }
 
 pub(super) fn no_machine_credentials(error: object_store::Error) -> StoreError {

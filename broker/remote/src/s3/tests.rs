@@ -27,13 +27,13 @@ fn config(endpoint: &str) -> StoreConfig {
     }
 }
 
-async fn listen() -> (TcpListener, Arc<dyn Store>) {
+pub(super) async fn listen() -> (TcpListener, Arc<dyn Store>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let store = config(&format!("http://{}", listener.local_addr().unwrap())).open().unwrap();
     (listener, store)
 }
 
-async fn accept(listener: &TcpListener) -> (TcpStream, Vec<u8>) {
+pub(super) async fn accept(listener: &TcpListener) -> (TcpStream, Vec<u8>) {
     let (mut socket, _) = listener.accept().await.unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -119,6 +119,34 @@ async fn listing_is_complete_or_fails() {
     ] {
         assert!(count_listed(&[body]).await.is_err(), "{body}");
     }
+}
+
+#[tokio::test]
+async fn directory_without_objects_is_not_listed() {
+    let (listener, store) = listen().await;
+    let mut listing = store.list_directories("");
+    let names = loop {
+        tokio::select! {
+            names = &mut listing => break names.unwrap(),
+            (mut socket, head) = accept(&listener) => {
+                let head = String::from_utf8(head).unwrap();
+                let entries = if head.contains("delimiter") {
+                    "<CommonPrefixes><Prefix>tiers/deleted/</Prefix></CommonPrefixes>\
+                     <CommonPrefixes><Prefix>tiers/used/</Prefix></CommonPrefixes>"
+                } else if head.contains("%2Fused%2F") {
+                    "<Contents><Key>tiers/used/a</Key><Size>1</Size>\
+                     <LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+                } else {
+                    ""
+                };
+                let body = format!("<ListBucketResult>{entries}</ListBucketResult>");
+                let head = format!("connection: close\r\ncontent-length: {}", body.len());
+                let response = format!("HTTP/1.1 200 x\r\n{head}\r\n\r\n{body}");
+                socket.write_all(response.as_bytes()).await.unwrap();
+            }
+        }
+    };
+    assert_eq!(names, ["used"]);
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@
 //! cluster.
 
 mod bucket;
+pub(crate) mod coverage;
 pub(crate) mod data;
 mod directory;
 pub(crate) mod location;

@@ -71,7 +71,22 @@ pub struct RestoreSize {
     pub has_schemas: bool,
 }
 
+/// What the caller's permissions can hide from a backup; see [`Admin::backup_visibility`].
+pub type BackupVisibility = v1::CheckVisibilityResponse;
+
 impl Admin {
+    /// Returns what the caller's permissions can hide from a backup of `topics`, which are names or
+    /// prefixes with `*`, or empty for all. Brokers omit hidden resources from lists without an
+    /// error. Versions before 0.5.0 fail with `Code::Unimplemented`.
+    pub async fn backup_visibility(
+        &self,
+        topics: &[String],
+    ) -> Result<BackupVisibility, AdminError> {
+        let mut request = v1::CheckVisibilityRequest::default();
+        request.topics = topics.to_vec();
+        self.call(RetryMode::Always, request).await
+    }
+
     /// Awaits `read` while the commits of all transactions wait, for at most 5 s. Committed offsets
     /// and [partition cuts](Admin::partition_cut) that it reads agree on every transaction.
     ///

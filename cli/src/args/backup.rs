@@ -1,12 +1,13 @@
 //! The arguments of `broker-cli backup` and `broker-cli topic restore`.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 
-use super::{OutputArgs, parse_pair};
+use super::{OutputArgs, parse_pair, path_parser};
 use crate::output::parse_duration;
 
 #[derive(Debug, Subcommand)]
@@ -32,7 +33,7 @@ pub(crate) enum Backup {
     },
     /// Create topics, queues and schemas from a backup and restore committed offsets; repeat it to resume.
     Restore(Restore),
-    /// Delete old runs and the files that no other run uses.
+    /// Delete old runs and the files that no other run uses; each cluster's last full run stays.
     Prune(Prune),
 }
 
@@ -73,6 +74,16 @@ pub(crate) struct RestoreTopic {
     /// The topic's ID, if several topics have had this name.
     #[arg(long)]
     pub(crate) id: Option<String>,
+    /// The history to restore, if a recovery or a copy of the cluster has reused offsets. 1 is the
+    /// newest; 'remote list' shows them.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) history: Option<u32>,
+    /// Also restore events that retention or a trim has deleted, if their objects still exist.
+    #[arg(long)]
+    pub(crate) include_deleted: bool,
+    /// Add the events after the end of an existing topic, such as one restored from a backup.
+    #[arg(long, conflicts_with_all = ["into_empty", "replication_factor", "config"])]
+    pub(crate) append: bool,
     /// The name of the restored topic.
     #[arg(long = "as", value_name = "NAME", default_value = "{topic}")]
     pub(crate) new_name: String,
@@ -107,6 +118,12 @@ pub(crate) struct CreateBackup {
     /// How long to wait for an open transaction that the run cannot leave out.
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     pub(crate) transaction_wait: Duration,
+    /// Exit with 4, after saving the run, if permissions may have hidden anything from it.
+    #[arg(long, env = "HIGHWATER_BACKUP_REQUIRE_FULL")]
+    pub(crate) require_full: bool,
+    /// Write the outcome to this file, for the textfile collector of Prometheus' node exporter.
+    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    pub(crate) metrics_file: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) out: OutputArgs,
 }
@@ -169,7 +186,7 @@ pub(crate) struct Prune {
     /// Keep runs younger than this, for example 30d, and the newest complete run of each selection.
     #[arg(long, value_name = "TIME", group = "policy", value_parser = parse_duration)]
     pub(crate) keep_within: Option<Duration>,
-    /// Delete this run; may be repeated.
+    /// Delete this run, even if it is a cluster's last full one; may be repeated.
     #[arg(long = "run", value_name = "RUN", group = "policy", conflicts_with_all = ["keep_last", "keep_within"])]
     pub(crate) runs: Vec<u64>,
     /// List the runs to delete, without deleting them.

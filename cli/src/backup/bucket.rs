@@ -12,9 +12,10 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 
 use bytes::Bytes;
-use futures::stream::{self, StreamExt, TryStreamExt};
+use futures::stream::{self, StreamExt};
 use highwater_remote::{ETag, ErrorKind, ObjectInfo, StoreError, check_conditional_writes};
 use serde::Serialize;
 
@@ -24,10 +25,11 @@ use super::manifest::{
 use super::remote::{CONCURRENT_REQUESTS, Remote};
 use super::{Access, Checked, Damage, ReadError, no_backup, unique_name};
 use crate::failure::Failure;
-use crate::output::notice;
+use crate::output::{count, notice};
 
 /// Starts the name of the object in `runs/` that tests the store's conditional writes.
 const PROBE: &str = ".probe-";
+const LEFTOVERS_HINT: &str = "the runs are deleted; the next prune deletes their remaining files";
 
 /// A backup as it was when the command opened it.
 pub(super) struct Bucket {
@@ -152,13 +154,17 @@ impl Bucket {
             // An empty index distinguishes the data of an interrupted first run from data whose
             // manifests were lost.
             self.replace_index(Run::default(), 0).await?;
+            self.print_store_warning();
         }
         Ok(self.last_run().saturating_add(1))
     }
 
     async fn probe(&self) -> Result<(), StoreError> {
-        let key = format!("{RUNS}/{PROBE}{}", unique_name());
-        check_conditional_writes(&*self.remote.store, &key).await
+        let attempt = || async {
+            let key = format!("{RUNS}/{PROBE}{}", unique_name());
+            check_conditional_writes(&*self.remote.store, &key).await
+        };
+        self.remote.retry(attempt).await
     }
 
     pub(super) async fn commit(mut self, run: &Run) -> Result<(), Failure> {
@@ -186,22 +192,47 @@ impl Bucket {
         let last_run = self.last_run();
         self.runs.retain(|number| !runs.contains(number));
         self.replace_index(newest, last_run).await?;
-        let probes = format!("{RUNS}/{PROBE}");
-        let is_obsolete = |key: &&String| match run_number(key) {
-            Some(number) => number <= last_run && !self.runs.contains(&number),
-            None => key.starts_with(&probes),
+        self.print_store_warning();
+        let is_obsolete = |key: &&String| {
+            run_number(key).is_some_and(|number| number <= last_run && !self.runs.contains(&number))
         };
-        self.delete(self.listing.keys().filter(is_obsolete)).await?;
-        self.delete(files.iter().map(|(key, _)| key)).await
+        let manifests = self.listing.keys().filter(is_obsolete);
+        let denials = self.delete(manifests.chain(files.iter().map(|(key, _)| key))).await?;
+        // Every command leaves a probe that is too young for a store with a minimum retention.
+        let probes = format!("{RUNS}/{PROBE}");
+        self.delete(self.listing.keys().filter(|key| key.starts_with(&probes))).await?;
+        let remaining = count(denials.len(), "file");
+        match denials.into_iter().next() {
+            Some(error) => {
+                Err(Failure::from(error).context(&format!("{remaining} left")).hint(LEFTOVERS_HINT))
+            }
+            None => Ok(()),
+        }
     }
 
-    async fn delete(&self, keys: impl Iterator<Item = &String>) -> Result<(), Failure> {
+    /// Deletes objects, and returns the denials. One locked object must not keep the others.
+    async fn delete(
+        &self,
+        keys: impl Iterator<Item = &String>,
+    ) -> Result<Vec<StoreError>, Failure> {
         let deletions =
             stream::iter(keys).map(|key| self.remote.retry(move || self.remote.store.delete(key)));
-        deletions.buffer_unordered(CONCURRENT_REQUESTS).try_collect::<()>().await.map_err(|error| {
-            Failure::from(error)
-                .hint("the runs are deleted; the next prune deletes their remaining files")
-        })
+        let mut deletions = pin!(deletions.buffer_unordered(CONCURRENT_REQUESTS));
+        let mut denials = Vec::new();
+        while let Some(deleted) = deletions.next().await {
+            match deleted {
+                Ok(()) => {}
+                Err(error) if error.kind == ErrorKind::Denied => denials.push(error),
+                Err(error) => return Err(Failure::from(error).hint(LEFTOVERS_HINT)),
+            }
+        }
+        Ok(denials)
+    }
+
+    fn print_store_warning(&self) {
+        if let Some(warning) = self.remote.store.warning() {
+            notice(&format!("warning: {warning}"));
+        }
     }
 
     /// Writes the manifest of a run that only `backup.json` describes, before that is replaced.

@@ -3,7 +3,7 @@
 //! Format 2 keeps every key of format 1, so that an older `broker-cli` can parse `backup.json` far
 //! enough to report the version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::{Component, Path};
 
@@ -11,6 +11,7 @@ use highwater_client::StoredBatch;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::coverage::Hidden;
 use super::{Damage, ReadError};
 
 pub(crate) const FORMAT: u32 = 2;
@@ -39,6 +40,10 @@ pub(crate) struct Run {
     /// Describes the data that the cluster deleted before the run could read it.
     #[serde(default)]
     pub(crate) missing: Vec<String>,
+    /// What the caller's permissions may have hidden. `None` if that is unknown, because `broker-cli`
+    /// or the cluster was older than 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) hidden: Option<BTreeSet<Hidden>>,
     /// Whether every transaction is saved completely or not at all. Earlier versions did not check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) whole_transactions: Option<bool>,
@@ -214,6 +219,9 @@ impl Run {
         let mut problems = Vec::new();
         if !self.missing.is_empty() {
             problems.push(format!("is incomplete; it lacks {}", self.missing.join("; ")));
+        }
+        if let Some(hidden) = self.describe_hidden() {
+            problems.push(format!("was made without full permissions, and may lack {hidden}"));
         }
         if !self.omits().is_empty() {
             let omits = self.omits().join(", ");

@@ -3,6 +3,7 @@
 
 mod create;
 mod inspect;
+mod latest;
 mod prune;
 mod restore;
 mod schedules;

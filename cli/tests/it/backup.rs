@@ -1,6 +1,7 @@
 //! `backup` against a real broker.
 
 mod damage;
+mod displacement;
 mod interrupted;
 mod limits;
 mod model;

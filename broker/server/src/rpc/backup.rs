@@ -12,6 +12,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.BackupService/ResumeCommits", context, resume_commits);
     calls.unary("/highwater.v1.BackupService/GetPartitionCut", context, partition_cut);
     calls.unary("/highwater.v1.BackupService/CheckCapacity", context, check_capacity);
+    calls.unary("/highwater.v1.BackupService/CheckVisibility", context, check_visibility);
 }
 
 async fn pause_commits(
@@ -44,4 +45,12 @@ async fn check_capacity(
 ) -> Result<Response<v1::CheckCapacityResponse>, Status> {
     let caller = caller_of(&request)?;
     context.respond(context.service.backup().check_capacity(&caller, request.into_inner()).await)
+}
+
+async fn check_visibility(
+    context: ListenerContext,
+    request: Request<v1::CheckVisibilityRequest>,
+) -> Result<Response<v1::CheckVisibilityResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.service.backup().check_visibility(&caller, &request.get_ref().topics))
 }

@@ -254,6 +254,18 @@ fn prune_spares_other_objects_and_is_noticed_by_a_reader() {
     assert!(others.iter().all(|key| model.store.object(key).is_some()));
 }
 
+#[test]
+fn object_that_cannot_be_deleted_keeps_no_other() {
+    let model = Model::default();
+    (1..=3).for_each(|time| block_on(model.create(time)).unwrap());
+    model.store.set_faults(|operation, key| {
+        (operation == Operation::Delete && key.starts_with("runs/")).then_some(Fault::Denied)
+    });
+    assert!(block_on(model.prune(1)).unwrap_err().message().contains("2 files left"));
+    assert_eq!(model.data_files().len(), 2);
+    block_on(model.check()).unwrap();
+}
+
 /// Returns three runs, the last of which only the index describes.
 fn model_with_unpreserved_run() -> Model {
     let model = Model::default();

@@ -1,11 +1,14 @@
 //! `backup create`: takes a cut of the cluster, copies its records, and then saves the schemas.
 
 mod cut;
+mod damage;
 mod held_back;
+mod metrics;
 mod partition;
 mod queues;
 mod schemas;
 mod source;
+mod visibility;
 
 use std::collections::BTreeMap;
 
@@ -16,11 +19,13 @@ use serde::Serialize;
 use self::cut::{ByPartition, Cut, GroupOffsets};
 use self::held_back::HeldBack;
 use self::partition::CopyResult;
+pub(super) use self::queues::within;
 use self::source::Source;
+use self::visibility::Visibility;
 use super::inspect::RunSummary;
 use super::schedules::SCHEDULES_LEVEL;
 use super::{CONCURRENT_PARTITIONS, Session};
-use super::{check_patterns, enforces_permissions, is_selected, lacks_permission, report, warn};
+use super::{check_patterns, is_selected, report, warn};
 use crate::args::CreateBackup;
 use crate::backup::Access;
 use crate::backup::location::Location;
@@ -28,7 +33,6 @@ use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
 use crate::backup::meter::Goal;
 use crate::backup::repository::Repository;
 use crate::backup::staging::Staging;
-use crate::commands::queue::has_queues;
 use crate::env;
 use crate::failure::{Exit, Failure};
 
@@ -44,6 +48,7 @@ struct Creator<'a> {
     staging: &'a Staging,
     /// The newest saved copy of each topic, by its ID.
     previous: BTreeMap<String, TopicCopy>,
+    unreadable: damage::Unreadable,
     has_schedules: bool,
 }
 
@@ -58,6 +63,16 @@ struct CreateReport {
 }
 
 pub(super) async fn run(session: &Session, arguments: &CreateBackup) -> Result<(), Failure> {
+    let created = create(session, arguments).await;
+    let Some(path) = &arguments.metrics_file else { return created };
+    let written = metrics::write(path, created.is_ok());
+    if let (Err(_), Err(failure)) = (&created, &written) {
+        warn(failure.message());
+    }
+    created.and(written)
+}
+
+async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failure> {
     let location = Location::new(&arguments.location)?;
     let mut selection = arguments.topics.clone();
     selection.sort();
@@ -68,7 +83,8 @@ pub(super) async fn run(session: &Session, arguments: &CreateBackup) -> Result<(
     let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
     run.cluster_id = cluster.broker.cluster_id;
     let mut topics = list_topics(session, &admin, &run.selection).await?;
-    check_visibility(session, &admin, &run.selection, &topics).await?;
+    let mut visibility = Visibility::default();
+    visibility.check(session, &admin, &run.selection, &topics).await?;
     let mirrored =
         session.with_timeout("listing mirrored topics", admin.read_only_topics()).await?;
 
@@ -84,7 +100,8 @@ pub(super) async fn run(session: &Session, arguments: &CreateBackup) -> Result<(
         arguments,
         repository: &repository,
         staging: &staging,
-        previous: previous_copies(&repository, &topics).await?,
+        previous: previous_copies(&repository, &run.cluster_id, &topics).await?,
+        unreadable: damage::find(&admin, &topics).await,
         has_schedules: cluster.broker.feature_level >= SCHEDULES_LEVEL,
     };
     let saved = creator.cut_and_copy(&mut topics).await;
@@ -101,7 +118,15 @@ pub(super) async fn run(session: &Session, arguments: &CreateBackup) -> Result<(
     });
     run.whole_transactions = Some(split_cause.is_none());
 
+    let saved_schemas = schemas::save(session, &client, &repository, &staging).await;
+    run.schemas = saved_schemas.map_err(|failure| failure.context("nothing was saved"))?;
+    // Permissions may have been revoked, or authorization turned on, during the run.
+    let checked = visibility.check(session, &admin, &run.selection, &topics).await;
+    checked.map_err(|failure| failure.context("nothing was saved"))?;
+    run.hidden = visibility.hidden();
+
     let (mut new_records, mut new_bytes) = (0, 0);
+    let mut unreadable = Vec::new();
     for TopicListing { name, id, partitions, replication_factor, config } in topics {
         let copied = (0..partitions).map(|number| copies.remove(&(name.clone(), number)));
         let Some(copied) = copied.collect::<Option<Vec<CopyResult>>>() else {
@@ -111,15 +136,16 @@ pub(super) async fn run(session: &Session, arguments: &CreateBackup) -> Result<(
         new_records += copied.iter().map(|result| result.new_records).sum::<u64>();
         new_bytes += copied.iter().map(|result| result.new_bytes).sum::<u64>();
         run.missing.extend(copied.iter().filter_map(|result| result.missing.clone()));
+        unreadable.extend(copied.iter().flat_map(|result| result.unreadable.clone()));
         let partitions = copied.into_iter().map(|result| result.copy).collect();
         let schedules = cut.schedules.remove(&name).unwrap_or_default();
         run.topics
             .insert(name, TopicCopy { id, replication_factor, config, partitions, schedules });
     }
+    let incomplete = incomplete_error(&run, &unreadable);
+    run.missing.extend(unreadable);
     add_offsets(&mut run, cut.groups);
     queues::add(&mut run, cut.queues);
-    let saved_schemas = schemas::save(session, &client, &repository, &staging).await;
-    run.schemas = saved_schemas.map_err(|failure| failure.context("nothing was saved"))?;
     repository.commit(staging, &run).await?;
 
     for partition in &held_back {
@@ -134,12 +160,28 @@ pub(super) async fn run(session: &Session, arguments: &CreateBackup) -> Result<(
         CreateReport { run: RunSummary::from_run(&run), new_records, new_bytes, held_back };
     let summary = format!("run {}: {new_records} new; {}", run.number, created.run.contents());
     report(session, arguments.out, &created, &summary)?;
-    if run.missing.is_empty() {
-        return Ok(());
+    match incomplete {
+        Some(failure) => Err(failure),
+        None if arguments.require_full => require_full(&run),
+        None => Ok(()),
     }
-    let (number, missing) = (run.number, run.missing.join("; "));
-    let message = format!("run {number} is incomplete; deleted while the backup ran: {missing}");
-    Err(Failure::error(message).hint("everything else was saved; run the command again"))
+}
+
+/// Describes what `run` lacks because it was deleted, and the `unreadable` offsets.
+fn incomplete_error(run: &Run, unreadable: &[String]) -> Option<Failure> {
+    let mut message = format!("run {} is incomplete", run.number);
+    if !run.missing.is_empty() {
+        message += &format!("; deleted while the backup ran: {}", run.missing.join("; "));
+    }
+    let hint = if !unreadable.is_empty() {
+        message += &format!("; lost from the object store: {}", unreadable.join("; "));
+        "everything else was saved; see 'broker-cli remote status'"
+    } else if !run.missing.is_empty() {
+        "everything else was saved; run the command again"
+    } else {
+        return None;
+    };
+    Some(Failure::error(message).hint(hint))
 }
 
 impl Creator<'_> {
@@ -184,7 +226,9 @@ impl Creator<'_> {
         let goal = Goal::WriteOffsets(new_offsets.fold(0, u64::saturating_add));
         let copy = async |source: Source<'_>| {
             let Some(extent) = cut.extents.get(&source.key()) else { return Ok(None) };
-            let copied = source.copy(self.repository, self.staging, previous(&source), extent);
+            let unreadable = self.unreadable.get(&source.key()).cloned().unwrap_or_default();
+            let copied =
+                source.copy(self.repository, self.staging, previous(&source), extent, unreadable);
             none_if_topic_deleted(copied.await.map(|copied| (source.key(), copied)))
         };
         let copies = stream::iter(sources).map(copy).buffer_unordered(CONCURRENT_PARTITIONS);
@@ -216,46 +260,18 @@ async fn list_topics(
     Ok(topics)
 }
 
-/// Warns or fails if the caller's permissions may hide topics, groups, queues or subjects. Brokers
-/// omit those from lists without any error.
-async fn check_visibility(
-    session: &Session,
-    admin: &Admin,
-    patterns: &[String],
-    topics: &[TopicListing],
-) -> Result<(), Failure> {
-    const ALL_TOPICS: &str = "see topic *";
-    const ALL_GROUPS: &str = "consume group *";
-    const ALL_QUEUES: &str = "see queue *";
-    const ALL_SUBJECTS: &str = "see subject *";
-    let lacks = async |permission: &str| lacks_permission(session, admin, permission).await;
-    if !enforces_permissions(session, admin).await? {
-        return Ok(());
-    }
-    if patterns.is_empty() && lacks(ALL_TOPICS).await? {
-        if topics.is_empty() {
-            let message = "nothing was saved: no topic is visible with the caller's permissions";
-            return Err(Failure::new(Exit::NotAllowed, message).hint("grant 'consume topic *'"));
-        }
-        warn(format!("without permission '{ALL_TOPICS}', this run may lack topics"));
-    }
-    if lacks(ALL_GROUPS).await? {
-        warn(format!("without permission '{ALL_GROUPS}', this run may lack committed offsets"));
-    }
-    // Queues and schemas need the same feature level.
-    if has_queues(session, admin).await? {
-        for (permission, what) in [(ALL_QUEUES, "queues"), (ALL_SUBJECTS, "schemas")] {
-            if lacks(permission).await? {
-                warn(format!("without permission '{permission}', this run may lack {what}"));
-            }
-        }
-    }
-    Ok(())
+fn require_full(run: &Run) -> Result<(), Failure> {
+    let Some(hidden) = run.describe_hidden() else { return Ok(()) };
+    let message = format!("run {} was saved, but may lack {hidden}", run.number);
+    Err(Failure::new(Exit::NotAllowed, message).hint(
+        "grant the permissions that the warnings name, or omit --require-full (in the Helm chart, set backup.allowPartial)",
+    ))
 }
 
 /// Returns the newest saved copy of each of these topics, by topic ID.
 async fn previous_copies(
     repository: &Repository,
+    cluster_id: &str,
     topics: &[TopicListing],
 ) -> Result<BTreeMap<String, TopicCopy>, Failure> {
     let mut wanted: BTreeMap<&str, &str> =
@@ -271,6 +287,9 @@ async fn previous_copies(
         for (name, copy) in run.topics {
             match wanted.remove(name.as_str()) {
                 Some(id) if id == copy.id => _ = previous.insert(copy.id.clone(), copy),
+                Some(_) if !run.cluster_id.is_empty() && run.cluster_id != cluster_id => {
+                    warn(format!("run {number} has a '{name}' from another cluster"));
+                }
                 Some(_) => warn(format!(
                     "'{name}' was deleted and created again; the deleted topic stays in run {number}"
                 )),

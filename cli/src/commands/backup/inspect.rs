@@ -5,8 +5,9 @@ use std::num::NonZeroU64;
 
 use serde::Serialize;
 
-use super::{Session, count, report, warn};
+use super::{Session, count, latest, report, warn};
 use crate::args::{BackupLocation, OutputArgs, RunChoice};
+use crate::backup::coverage::Hidden;
 use crate::backup::location::Location;
 use crate::backup::manifest::{DataFile, Run, TopicCopy};
 use crate::backup::meter::Goal;
@@ -16,11 +17,15 @@ use crate::failure::Failure;
 use crate::output::{self, human_bytes};
 use crate::position::Timestamp;
 
+/// How much of a cluster's ID a table shows.
+const CLUSTER_ID_CHARS: usize = 8;
+
 /// A run as `list` and `create` print it.
 #[derive(Serialize)]
 pub(super) struct RunSummary {
     run: u64,
     created_at_ms: i64,
+    cluster_id: String,
     selection: Vec<String>,
     topics: Vec<String>,
     groups: usize,
@@ -36,6 +41,9 @@ pub(super) struct RunSummary {
     missing: Vec<String>,
     omits: &'static [&'static str],
     whole_transactions: Option<bool>,
+    /// Like `hidden`, this is `None` if the run's permissions are unknown.
+    full: Option<bool>,
+    hidden: Option<BTreeSet<Hidden>>,
 }
 
 impl RunSummary {
@@ -43,6 +51,7 @@ impl RunSummary {
         Self {
             run: run.number,
             created_at_ms: run.created_at_ms,
+            cluster_id: run.cluster_id.clone(),
             selection: run.selection.clone(),
             topics: run.topics.keys().cloned().collect(),
             groups: run.groups.len(),
@@ -56,6 +65,8 @@ impl RunSummary {
             missing: run.missing.clone(),
             omits: run.omits(),
             whole_transactions: run.whole_transactions,
+            full: run.is_full(),
+            hidden: run.hidden.clone(),
         }
     }
 
@@ -72,9 +83,10 @@ impl RunSummary {
         format!("{records}{schedules} of {topics},{queues}{schemas} and the offsets of {groups}")
     }
 
-    fn row(&self) -> [String; 8] {
+    fn row(&self) -> [String; 9] {
         let selection = self.selection.join(" ").escape_debug().to_string();
         let state = match (&self.missing[..], self.omits) {
+            ([], []) if self.full == Some(false) => "partial",
             ([], []) => "complete",
             ([], _) => "topics and offsets only",
             _ => "incomplete",
@@ -82,6 +94,7 @@ impl RunSummary {
         [
             self.run.to_string(),
             Timestamp(self.created_at_ms).to_string(),
+            output::or_dash(self.cluster_id.get(..CLUSTER_ID_CHARS)),
             state.to_owned(),
             self.topics.len().to_string(),
             self.groups.to_string(),
@@ -116,8 +129,17 @@ pub(super) async fn list(
         repository.check_not_pruned().await?;
     }
     output::show(session.format(out), &listing, |listing| {
-        let headings =
-            ["run", "started", "state", "topics", "groups", "records", "size", "selection"];
+        let headings = [
+            "run",
+            "started",
+            "cluster",
+            "state",
+            "topics",
+            "groups",
+            "records",
+            "size",
+            "selection",
+        ];
         output::table(&headings, listing.runs.iter().map(RunSummary::row))
     })?;
     listing.damaged.iter().for_each(warn);
@@ -196,6 +218,9 @@ pub(super) async fn verify(
             .during(&format!("verifying run {number}"), goal, check_files)
             .await?;
         warnings.extend(run.warnings());
+        if !matches!(choice, Some(RunChoice::Number(_))) && runs.last() == Some(&number) {
+            warnings.extend(latest::alternatives(&repository, &run).await);
+        }
         newest = format!("run {number} has {}", RunSummary::from_run(&run).contents());
     }
     warnings.iter().for_each(warn);

@@ -1,9 +1,12 @@
 //! `backup prune`: the only command that deletes anything from a backup.
 
+mod protection;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use self::protection::{ProtectedRun, Protection};
 use super::{Session, count, report};
 use crate::args::{Prune, RunChoice};
 use crate::backup::Access;
@@ -18,6 +21,8 @@ use crate::output::{self, human_bytes};
 struct PruneReport {
     dry_run: bool,
     kept_runs: Vec<u64>,
+    /// Those of `kept_runs` that `--keep-last` and `--keep-within` alone would delete.
+    protected_runs: Vec<ProtectedRun>,
     deleted_runs: Vec<u64>,
     /// Topics of which no copy remains.
     deleted_topics: Vec<String>,
@@ -57,6 +62,7 @@ pub(super) async fn run(session: &Session, arguments: &Prune) -> Result<(), Fail
     let mut pruned = PruneReport { dry_run: arguments.dry_run, ..PruneReport::default() };
     let (mut used_files, mut pruned_files) = (BTreeSet::new(), BTreeSet::new());
     let mut deletes_damaged_run = false;
+    let mut protection = Protection::new(&repository);
     let (mut kept_topics, mut pruned_topics) = (BTreeSet::new(), BTreeSet::new());
     for number in repository.runs().rev() {
         let is_named = arguments.runs.contains(&number);
@@ -73,7 +79,14 @@ pub(super) async fn run(session: &Session, arguments: &Prune) -> Result<(), Fail
             }
         };
         let topics = run.topics.iter().map(|(name, topic)| (name.clone(), topic.id.clone()));
-        let is_kept = if arguments.runs.is_empty() { policy.keeps(&run) } else { !is_named };
+        let is_kept = if !arguments.runs.is_empty() {
+            !is_named
+        } else if policy.keeps(&run) {
+            protection.keep(&run);
+            true
+        } else {
+            protection.protects(&run).await?
+        };
         if is_kept {
             pruned.kept_runs.insert(0, number);
             kept_topics.extend(topics);
@@ -84,6 +97,7 @@ pub(super) async fn run(session: &Session, arguments: &Prune) -> Result<(), Fail
             pruned_files.extend(run.files().map(|file| file.path.clone()));
         }
     }
+    pruned.protected_runs = protection.finish();
     if pruned.kept_runs.is_empty() {
         return Err(Failure::usage("nothing was deleted: no run would remain")
             .hint("to delete the whole backup, delete its directory or prefix"));
@@ -103,6 +117,7 @@ pub(super) async fn run(session: &Session, arguments: &Prune) -> Result<(), Fail
     pruned.deleted_files = files.len();
     pruned.deleted_bytes = files.iter().map(|(_, bytes)| bytes).sum();
 
+    pruned.protected_runs.iter().for_each(|run| output::notice(&run.to_string()));
     let deletions = pruned.describe_deletions();
     if !arguments.dry_run {
         if !pruned.deleted_runs.is_empty() || !files.is_empty() {

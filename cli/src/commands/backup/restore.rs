@@ -2,6 +2,7 @@
 //! offsets, creates queues and schedules, and applies the queues' and topics' own settings. Until
 //! that last step completes, repeating the command resumes the restore.
 
+mod append;
 mod limits;
 mod partition;
 mod plan;
@@ -22,6 +23,7 @@ use serde::Serialize;
 
 use self::plan::{Job, Plan, Progress};
 use self::schemas::SchemaPlan;
+use self::select::Selected;
 use self::settings::Config;
 pub(crate) use self::tiered::restore_topic;
 use super::{CONCURRENT_PARTITIONS, Session, count, report, warn};
@@ -88,7 +90,8 @@ async fn restore(
     arguments: &Restore,
     repository: &Repository,
 ) -> Result<(), Failure> {
-    let (topics, skipped_runs) = select::select(repository, arguments).await?;
+    let Selected { topics, skipped_runs, schema_runs } =
+        select::select(repository, arguments).await?;
     let client = session.connect().await?;
     let restorer = Restorer { session, admin: client.admin(), arguments, files: &repository.files };
     if arguments.only_schedules {
@@ -96,7 +99,7 @@ async fn restore(
     }
     let unchanged = |failure: Failure| failure.context("nothing was restored");
     let mut plan = restorer.plan(topics).await.map_err(unchanged)?;
-    let schemas = restorer.plan_schemas(&client.schemas(), repository, &plan).await;
+    let schemas = restorer.plan_schemas(&client.schemas(), repository, &plan, &schema_runs).await;
     let schemas = schemas.map_err(unchanged)?;
     let import = schemas.import.as_ref().filter(|import| !import.is_empty());
     restorer.check_limits(&plan, import.is_some()).await.map_err(unchanged)?;

@@ -1,6 +1,7 @@
 //! What a backup needs for a cut in which transactions are whole (ADR 59).
 
 mod capacity;
+mod visibility;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -167,7 +167,10 @@ fn needed_filter(
 
 /// Limits progress to the saved records. Retention may have passed a queue, and one that delivers
 /// uncommitted records may be past the end of the copy.
-fn within(mut progress: SavedProgress, copy: &PartitionCopy) -> SavedProgress {
+pub(in crate::commands::backup) fn within(
+    mut progress: SavedProgress,
+    copy: &PartitionCopy,
+) -> SavedProgress {
     let start_offset = progress.start_offset.max(copy.first_offset).min(copy.next_offset);
     let end_offset = progress.end_offset.clamp(start_offset, copy.next_offset);
     progress.unfinished.retain(|offset| (start_offset..end_offset).contains(offset));

@@ -8,7 +8,6 @@ use highwater_client::schema::{SchemaVersion, Schemas, UsedIds};
 
 use super::Restorer;
 use super::plan::Plan;
-use crate::args::RunChoice;
 use crate::backup::repository::Repository;
 use crate::backup::schemas;
 use crate::commands::backup::warn;
@@ -35,15 +34,14 @@ impl Restorer<'_> {
         registry: &Schemas,
         repository: &Repository,
         plan: &Plan,
+        schema_runs: &[u64],
     ) -> Result<SchemaPlan, Failure> {
         let (arguments, mut planned) = (self.arguments, SchemaPlan::default());
         if arguments.skip_schemas {
             return Ok(planned);
         }
         let mut runs: BTreeSet<u64> = plan.jobs.iter().map(|job| job.topic.run).collect();
-        if arguments.topics.is_empty() {
-            runs.insert(repository.resolve(arguments.run.unwrap_or(RunChoice::Latest))?);
-        }
+        runs.extend(schema_runs);
         let (mut source, mut last_read) = (Snapshot::default(), None);
         let mut used_ids = UsedIds::default();
         for number in runs.into_iter().rev() {
@@ -94,7 +92,7 @@ fn add_used_ids(ids: &mut UsedIds, saved: &Snapshot) {
     ids.removed.extend(saved.used_ids.removed.clone());
 }
 
-/// Adds the schemas that were permanently deleted after run `number`, whose records may use them.
+/// Adds the schemas that were permanently deleted or hidden after run `number`. Records may use them.
 fn add_older(source: &mut Snapshot, older: &Snapshot, number: u64) {
     let ids: HashSet<i32> = source.versions.values().map(|version| version.id).collect();
     for version in older.versions.values().filter(|version| !ids.contains(&version.id)) {
@@ -117,6 +115,11 @@ fn add_older(source: &mut Snapshot, older: &Snapshot, number: u64) {
         }
         for slot in needed {
             let used = &older.versions[&slot];
+            if source.versions_of(&used.subject).next().is_none()
+                && !source.settings.contains_key(&used.subject)
+            {
+                source.set_settings(&used.subject, older.settings_of(&used.subject));
+            }
             source.versions.entry(slot).or_insert_with(|| used.clone());
         }
     }

@@ -2,13 +2,17 @@
 //!
 //! Brokers before version 0.4.0 return `UNIMPLEMENTED`.
 
+mod owner;
+
+use std::ops::Range;
 use std::time::Duration;
 
 use highwater_proto::v1;
 use serde::Serialize;
 
+pub use self::owner::{TakeOverPlan, UnusedObjects};
 use crate::admin::Admin;
-use crate::error::AdminError;
+use crate::error::{AdminError, reason};
 use crate::unary::{CallOptions, RetryMode};
 
 /// The least time allowed for a test, so that the nodes can report a store that does not respond.
@@ -24,6 +28,8 @@ pub struct NodeCheck {
     pub url: Option<String>,
     /// The steps that ran, in order.
     pub steps: Vec<CheckStep>,
+    /// What could not be tested, and advice about the bucket.
+    pub warnings: Vec<String>,
 }
 
 /// One step of a [`NodeCheck`].
@@ -94,21 +100,120 @@ pub struct TieredPartition {
     pub error: Option<String>,
 }
 
+/// What a partition's leader last found when it compared the store with the partition's manifest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct PartitionScrub {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's index.
+    pub partition: u32,
+    /// `ok`, `damaged`, `unknown` if the last scrub failed, or `unchecked` before the first.
+    pub state: &'static str,
+    /// The time since the last complete scrub.
+    pub age_ms: Option<u64>,
+    /// Why a later scrub failed.
+    pub error: Option<String>,
+    /// The number of damaged objects and manifests.
+    pub damaged_objects: u64,
+    /// The first 16 damaged ranges, by offset.
+    pub damage: Vec<DamagedRange>,
+    /// The first offset on the nodes' disks. Damage from there on affects no reader.
+    pub local_start_offset: i64,
+    /// The damage and its remedies, for people.
+    pub description: Option<String>,
+}
+
+/// A damaged manifest, or consecutive objects with the same damage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct DamagedRange {
+    /// The first affected offset.
+    pub start_offset: i64,
+    /// The offset after the last affected one.
+    pub end_offset: i64,
+    /// `missing`, `truncated` or `corrupt`.
+    pub cause: String,
+    /// The key of the first object or of the manifest, below `remote.url`.
+    pub key: String,
+    /// The number of objects; 1 for a manifest.
+    pub objects: u64,
+}
+
+impl PartitionScrub {
+    /// Returns the damaged offsets that no node has on its disk.
+    pub fn unreadable_offsets(&self) -> Vec<Range<i64>> {
+        let remote_only = |range: &DamagedRange| {
+            range.start_offset..range.end_offset.min(self.local_start_offset)
+        };
+        self.damage.iter().map(remote_only).filter(|offsets| !offsets.is_empty()).collect()
+    }
+}
+
 impl Admin {
-    /// Makes every node write, read, list and delete a test object. It needs `admin` on the cluster,
-    /// and waits at least 20 seconds for a store that does not respond.
+    /// Makes every node write, read, list and delete a test object, read the other nodes' test
+    /// objects, and scrub its partitions. It needs `admin` on the cluster, and waits at least 20
+    /// seconds for a store that does not respond.
     pub async fn check_remote(&self) -> Result<Vec<NodeCheck>, AdminError> {
         let timeout = self.client.shared.config.request_timeout.max(CHECK_TIMEOUT_MIN);
-        let checked =
-            self.call_with(CallOptions::waiting(timeout), v1::CheckRemoteRequest {}).await?;
+        let request = v1::RemoteScrubServiceCheckRequest::default();
+        let (nodes, warnings) = match self.call_with(CallOptions::waiting(timeout), request).await {
+            Ok(checked) => {
+                let checked = checked.into_inner();
+                (checked.nodes, checked.warnings)
+            }
+            Err(error) if error.reason() == reason::UNIMPLEMENTED => {
+                let request = v1::CheckRemoteRequest {};
+                let checked = self.call_with(CallOptions::waiting(timeout), request).await?;
+                let nodes = checked.into_inner().nodes;
+                let message =
+                    "the node that ran the check is too old to compare stores or to scrub";
+                let warnings = nodes.iter().map(|node| v1::RemoteNodeProblem {
+                    node_id: node.node_id,
+                    message: message.to_owned(),
+                });
+                let warnings = warnings.collect();
+                (nodes, warnings)
+            }
+            Err(error) => return Err(error),
+        };
+        let warnings_of = |node: u64| -> Vec<String> {
+            warnings.iter().filter(|it| it.node_id == node).map(|it| it.message.clone()).collect()
+        };
         let step =
             |v1::RemoteCheckStep { name, error }| CheckStep { name, error: non_empty(error) };
-        let nodes = checked.into_inner().nodes.into_iter().map(|it| NodeCheck {
+        let nodes = nodes.into_iter().map(|it| NodeCheck {
             node: it.node_id,
             url: non_empty(it.url),
             steps: it.steps.into_iter().map(step).collect(),
+            warnings: warnings_of(it.node_id),
         });
         Ok(nodes.collect())
+    }
+
+    /// Returns the last scrubs of one topic, or of all topics that the caller may see. A partition
+    /// whose leader did not report it is absent. Needs a broker of version 0.5.0.
+    pub async fn remote_scrubs(
+        &self,
+        topic: Option<&str>,
+    ) -> Result<Vec<PartitionScrub>, AdminError> {
+        let mut request = v1::ListScrubsRequest::default();
+        request.topics.extend(topic.map(str::to_owned));
+        let listed = self.call(RetryMode::Always, request).await?;
+        Ok(listed.partitions.into_iter().map(scrub).collect())
+    }
+
+    /// Like [`Self::remote_scrubs`], but first scrubs the tiered ones of `topics` for at most 8
+    /// seconds. It needs `consume` on each.
+    pub async fn scrub_topics(&self, topics: &[String]) -> Result<Vec<PartitionScrub>, AdminError> {
+        if topics.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut request = v1::ListScrubsRequest::default();
+        (request.topics, request.scrubs_first) = (topics.to_vec(), true);
+        let timeout = self.client.shared.config.request_timeout.max(CHECK_TIMEOUT_MIN);
+        let listed = self.call_with(CallOptions::waiting(timeout), request).await?;
+        Ok(listed.into_inner().partitions.into_iter().map(scrub).collect())
     }
 
     /// Describes the tiered partitions of one topic, or of all topics that the caller may see.
@@ -143,6 +248,23 @@ fn partition(wire: v1::RemotePartitionStatus) -> TieredPartition {
         local_bytes: is_known.then_some(wire.local_bytes),
         remote_bytes: is_known.then_some(wire.remote_bytes),
         error: non_empty(wire.error),
+    }
+}
+
+fn scrub(wire: v1::PartitionScrub) -> PartitionScrub {
+    let range = |v1::RemoteDamage { start_offset, end_offset, cause, key, objects, .. }| {
+        DamagedRange { start_offset, end_offset, cause, key, objects }
+    };
+    PartitionScrub {
+        state: wire.state_name(),
+        description: wire.describe_damage(),
+        topic: wire.topic,
+        partition: wire.partition,
+        age_ms: wire.age_ms,
+        error: non_empty(wire.error),
+        damaged_objects: wire.damaged_objects,
+        damage: wire.damage.into_iter().map(range).collect(),
+        local_start_offset: wire.local_start_offset,
     }
 }
 

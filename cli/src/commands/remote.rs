@@ -1,24 +1,35 @@
 //! The `remote` subcommands, which diagnose tiered storage.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_client::escape;
-use highwater_client::remote::{NodeCheck, RemoteStatus, TieredPartition};
+use highwater_client::remote::{NodeCheck, PartitionScrub, RemoteStatus, TieredPartition};
+use highwater_client::{escape, reason};
+use serde::Serialize;
 
 use super::Session;
 use crate::args::Remote;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, human_bytes, human_duration_ms, list, or_dash, or_unknown, table};
 
+/// The output of `remote status`.
+#[derive(Serialize)]
+struct StatusView {
+    #[serde(flatten)]
+    status: RemoteStatus,
+    scrubs: Vec<PartitionScrub>,
+}
+
 pub(crate) async fn run(session: &Session, subcommand: Remote) -> Result<(), Failure> {
-    let admin = session.connect().await?.admin();
     match subcommand {
+        Remote::List(arguments) => super::remote_list::run(session, arguments).await,
         Remote::Check { out } => {
+            let admin = session.connect().await?.admin();
             // The client limits this call, which can take longer than the session's timeout.
             let checked = admin.check_remote().await;
             let nodes =
                 checked.map_err(|error| Failure::from(error).context("checking the store"))?;
             output::show(session.format(out), &nodes, |nodes| check_table(nodes))?;
+            warn_once_each(&nodes);
             match nodes.iter().filter(|it| it.steps.iter().any(|step| step.error.is_some())).count()
             {
                 0 => Ok(()),
@@ -31,12 +42,29 @@ pub(crate) async fn run(session: &Session, subcommand: Remote) -> Result<(), Fai
                 }
             }
         }
+        Remote::TakeOver(args) => super::remote_owner::run(session, args).await,
         Remote::Status { topic, out } => {
+            let admin = session.connect().await?.admin();
             let status = admin.remote_status(topic.as_deref());
             let status =
                 session.with_timeout("reading the state of tiered storage", status).await?;
-            output::show(session.format(out), &status, description)
+            let scrubs = admin.remote_scrubs(topic.as_deref());
+            let scrubs = match session.with_timeout("reading the last scrubs", scrubs).await {
+                Err(failure) if failure.has_reason(reason::UNIMPLEMENTED) => Vec::new(),
+                scrubs => scrubs?,
+            };
+            output::show(session.format(out), &StatusView { status, scrubs }, description)
         }
+    }
+}
+
+fn warn_once_each(nodes: &[NodeCheck]) {
+    let mut by_text: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    for node in nodes {
+        node.warnings.iter().for_each(|text| by_text.entry(text).or_default().push(node.node));
+    }
+    for (text, ids) in by_text {
+        output::notice(&format!("warning: node {}: {text}", list(&ids)));
     }
 }
 
@@ -54,7 +82,9 @@ fn check_table(nodes: &[NodeCheck]) -> String {
     table(&["node", "store", "step", "result"], rows)
 }
 
-fn description(status: &RemoteStatus) -> String {
+fn description(StatusView { status, scrubs }: &StatusView) -> String {
+    let objects: BTreeMap<(&str, u32), &str> =
+        scrubs.iter().map(|it| ((it.topic.as_str(), it.partition), it.state)).collect();
     let row = |it: &TieredPartition| {
         let pending = it.pending_start_offset.zip(it.pending_end_offset);
         [
@@ -71,22 +101,36 @@ fn description(status: &RemoteStatus) -> String {
                 }
                 _ => it.state.to_owned(),
             },
+            objects
+                .get(&(it.topic.as_str(), it.partition))
+                .copied()
+                .unwrap_or("unknown")
+                .to_owned(),
         ]
     };
     let store = status.url.as_ref().map(|url| format!("store {}\n\n", escape::line(url)));
     let mut text = store.unwrap_or_default();
-    let headings =
-        ["topic", "partition", "from", "local from", "pending", "local", "remote", "uploads"];
+    let headings = [
+        "topic",
+        "partition",
+        "from",
+        "local from",
+        "pending",
+        "local",
+        "remote",
+        "uploads",
+        "objects",
+    ];
     text += &match status.partitions.is_empty() {
         true => "no partition is tiered: see the topic setting remote.storage.enable\n".to_owned(),
         false => table(&headings, status.partitions.iter().map(row)),
     };
     let notes: String =
-        notes(status).iter().map(|it| format!("- {}\n", escape::line(it))).collect();
+        notes(status, scrubs).iter().map(|it| format!("- {}\n", escape::line(it))).collect();
     if notes.is_empty() { text } else { format!("{text}\n{notes}") }
 }
 
-fn notes(status: &RemoteStatus) -> Vec<String> {
+fn notes(status: &RemoteStatus, scrubs: &[PartitionScrub]) -> Vec<String> {
     let mut notes = Vec::new();
     notes
         .extend(status.unreachable_nodes.iter().map(|node| format!("node {node} did not respond")));
@@ -96,6 +140,12 @@ fn notes(status: &RemoteStatus) -> Vec<String> {
     for it in &status.partitions {
         let error = it.error.as_ref().filter(|_| reported.insert(&it.topic));
         notes.extend(error.map(|error| format!("{}/{}: {error}", it.topic, it.partition)));
+    }
+    for it in scrubs {
+        let name = format!("{}/{}", it.topic, it.partition);
+        notes.extend(it.description.as_ref().map(|damage| format!("{name}: {damage}")));
+        let error = it.error.as_ref().filter(|_| reported.insert(&it.topic));
+        notes.extend(error.map(|error| format!("{name} cannot be scrubbed: {error}")));
     }
     for (ids, what) in [
         (&status.deleted_topic_ids, "objects of deleted topics stay for remote.delete_after_ms"),

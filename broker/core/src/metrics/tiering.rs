@@ -13,9 +13,12 @@ use super::Metrics;
 pub(super) struct TieringSeries {
     pending_age: Gauge,
     bytes: Gauge,
+    not_owner: Gauge,
     uploaded_bytes: Counter,
     deleted_objects: Counter,
     failures: Counter,
+    damaged_objects: Gauge,
+    repaired_objects: Counter,
 }
 
 impl TieringSeries {
@@ -31,6 +34,11 @@ impl TieringSeries {
             self.bytes.clone(),
         );
         registry.register(
+            "remote_not_owner",
+            "1 if another cluster owns the objects, or this node's store lacks its cluster's claim",
+            self.not_owner.clone(),
+        );
+        registry.register(
             "remote_uploaded_bytes",
             "Bytes of objects uploaded to the store",
             self.uploaded_bytes.clone(),
@@ -42,8 +50,18 @@ impl TieringSeries {
         );
         registry.register(
             "remote_failures",
-            "Failed attempts to upload to the store or to clean it up",
+            "Failed attempts to upload to the store, to clean it up or to scrub it",
             self.failures.clone(),
+        );
+        registry.register(
+            "remote_damaged_objects",
+            "Missing or damaged objects and manifests of the partitions that this node leads",
+            self.damaged_objects.clone(),
+        );
+        registry.register(
+            "remote_repaired_objects",
+            "Missing or damaged objects that were uploaded again from the local log",
+            self.repaired_objects.clone(),
         );
     }
 }
@@ -54,6 +72,12 @@ impl Metrics {
     pub fn set_remote_state(&self, bytes: u64, pending_age: Duration) {
         self.tiering.bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
         self.tiering.pending_age.set(i64::try_from(pending_age.as_secs()).unwrap_or(i64::MAX));
+    }
+
+    /// Records whether this node is barred from changing the store.
+    #[doc(hidden)]
+    pub fn set_remote_not_owner(&self, is_barred: bool) {
+        self.tiering.not_owner.set(is_barred.into());
     }
 
     /// Counts an uploaded object's bytes.
@@ -68,7 +92,19 @@ impl Metrics {
         self.tiering.deleted_objects.inc();
     }
 
-    /// Counts a failed upload or cleanup.
+    /// Records how many objects and manifests the last scrubs found damaged.
+    #[doc(hidden)]
+    pub fn set_remote_damage(&self, objects: u64) {
+        self.tiering.damaged_objects.set(i64::try_from(objects).unwrap_or(i64::MAX));
+    }
+
+    /// Counts an object that was uploaded again.
+    #[doc(hidden)]
+    pub fn remote_object_repaired(&self) {
+        self.tiering.repaired_objects.inc();
+    }
+
+    /// Counts a failed upload, cleanup or scrub.
     #[doc(hidden)]
     pub fn tiering_failed(&self) {
         self.tiering.failures.inc();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_proto::internal::CallRemoteResponse;
 use highwater_proto::v1;
 use highwater_remote::diagnose;
 
@@ -9,10 +10,14 @@ use super::deleted_topics::Findings;
 use super::driver::Driver;
 use super::policy::{Mode, Policy};
 use super::uploader::{Progress, pending_offsets};
-use super::{Shared, Tiering};
+use super::{NOT_OWNER, Shared, Tiering, scrub};
 
 /// The longest that a node tests the store.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The step of `remote check` that looks for the cluster's claim.
+const OWNER_STEP: &str = "owner";
+/// The step of `remote check` that compares the nodes' stores.
+pub const SAME_STORE_STEP: &str = "same store";
 /// A partition is stalled once an upload has been due for this long.
 const PENDING_AGE_MAX: Duration = Duration::from_secs(600);
 /// It is also stalled once it has failed for this long, or for `remote.upload_ms_max` if less.
@@ -22,29 +27,47 @@ const STALLED_MAX: usize = 1_000;
 const NO_STORE: &str =
     "remote.url is not set, so the node can neither upload nor read remote events";
 
+fn step(name: &str, error: Option<String>) -> v1::RemoteCheckStep {
+    v1::RemoteCheckStep { name: name.to_owned(), error: error.unwrap_or_default() }
+}
+
 impl Tiering {
-    /// Tests this node's settings, and each permission that tiering needs.
-    pub async fn check(&self) -> v1::RemoteNodeCheck {
-        let step = |name: &str, error: Option<String>| v1::RemoteCheckStep {
-            name: name.to_owned(),
-            error: error.unwrap_or_default(),
-        };
+    /// Tests this node's settings, and each permission that tiering needs. Unless `check_id` is 0,
+    /// it leaves a probe for the other nodes to find.
+    pub async fn check(&self, check_id: u64) -> CallRemoteResponse {
+        let mut response = CallRemoteResponse::default();
         let mut steps = vec![step("configuration", self.configuration_error())];
-        if let Some(shared) = self.shared.as_ref().filter(|it| it.check_url().is_ok()) {
-            let view = self.node.shared_view();
-            let checks = diagnose(&*shared.options.store, &view.cluster_id);
-            match tokio::time::timeout(CHECK_TIMEOUT, checks).await {
-                Ok(checks) => steps.extend(
+        let usable = self.shared.as_ref().filter(|it| it.check_url().is_ok());
+        if usable.is_some_and(|shared| shared.is_disowned()) {
+            // The other steps write to the owner's prefix.
+            steps.push(step(OWNER_STEP, Some(NOT_OWNER.to_owned())));
+        } else if let Some(shared) = usable {
+            let store = &*shared.options.store;
+            let test = async {
+                let checks = diagnose(store, &self.node.shared_view().cluster_id).await;
+                let can_compare = checks.iter().all(|it| it.error.is_none() || it.name == "delete");
+                steps.extend(
                     checks.into_iter().map(|it| step(it.name, it.error.map(|error| error.message))),
-                ),
-                Err(_) => {
-                    let error = format!("the store did not respond within {CHECK_TIMEOUT:?}");
-                    steps.push(step("endpoint", Some(error)));
+                );
+                if can_compare {
+                    steps.push(step(OWNER_STEP, self.check_ownership().await));
                 }
+                if can_compare && check_id != 0 {
+                    match shared.write_probe(check_id).await {
+                        Ok(()) => response.has_probe = true,
+                        Err(error) => steps.push(step(SAME_STORE_STEP, Some(error.message))),
+                    }
+                }
+            };
+            if tokio::time::timeout(CHECK_TIMEOUT, test).await.is_err() {
+                let error = format!("the store did not respond within {CHECK_TIMEOUT:?}");
+                steps.push(step("endpoint", Some(error)));
             }
+            response.warnings.extend(store.warning().map(str::to_owned));
         }
         let url = self.url().unwrap_or_default().to_owned();
-        v1::RemoteNodeCheck { node_id: self.node.id(), url, steps }
+        response.check = Some(v1::RemoteNodeCheck { node_id: self.node.id(), url, steps });
+        response
     }
 
     /// Describes this node's problems, and the partitions that it leads of `topic`, or of all topics
@@ -62,7 +85,7 @@ impl Tiering {
             let Findings { unknown_topic_ids, error } = shared.findings.lock().clone();
             let sweep_error =
                 sweep_error.map(|error| format!("cannot clean up the store: {error}"));
-            problems.extend(error.or(sweep_error));
+            problems.extend(shared.node_problem().map(str::to_owned).or(error).or(sweep_error));
             status.unknown_topic_ids = unknown_topic_ids;
         }
         if self.shared.is_some() || self.needs_store() {
@@ -127,6 +150,10 @@ impl Shared {
         let bytes = drivers.values().filter_map(|it| Some(it.handle.remote_pointer()?.bytes)).sum();
         let due_at = drivers.values().filter_map(|it| it.progress.lock().due_at).min();
         self.metrics.set_remote_state(bytes, self.time_since(due_at));
+        let now = self.clock.monotonic();
+        let damaged = drivers.values().filter(|it| it.scrub.lock().is_damaged());
+        let objects = damaged.map(|driver| scrub::describe(driver, now).damaged_objects);
+        self.metrics.set_remote_damage(objects.sum());
     }
 
     fn time_since(&self, time: Option<Duration>) -> Duration {

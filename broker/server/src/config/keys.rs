@@ -408,6 +408,7 @@ pub(super) const KEYS: &[Key] = &[
     number!("remote.cache_bytes", remote.cache_bytes, 0..=17_592_186_044_416),
     number!("remote.upload_ms_max", remote.upload_ms_max, 10..=2_592_000_000),
     number!("remote.delete_after_ms", remote.delete_after_ms, 0..=31_536_000_000),
+    remote::SCRUB_INTERVAL,
     number!("mirrors.sync_interval_ms", mirrors.sync_interval_ms, 10..=3_600_000),
     number!("limits.connections", limits.connections, 1..=1_000_000),
     number!("limits.streams_per_connection", limits.streams_per_connection, 1..=100_000),
@@ -664,7 +665,11 @@ pub(super) fn nearest(key: &str) -> String {
 
 /// Parses a number with optional underscores and a unit that fits the key. For backward
 /// compatibility, every key accepts binary size units, and `15M` means minutes.
-fn parse_number<T>(key: &str, text: &str, range: std::ops::RangeInclusive<u64>) -> Result<T, String>
+pub(super) fn parse_number<T>(
+    key: &str,
+    text: &str,
+    range: std::ops::RangeInclusive<u64>,
+) -> Result<T, String>
 where
     T: TryFrom<u64>,
 {

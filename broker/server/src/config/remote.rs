@@ -2,12 +2,16 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use highwater_remote::{Credentials, StoreConfig, StoreUrl};
 
 use super::ConfigError;
-use super::keys::{Key, parse_choice, parse_text};
+use super::keys::{Key, parse_choice, parse_number, parse_text};
 use crate::net::url::{REDACTED, redacted};
+
+/// The longest interval that `remote.scrub_interval_ms = auto` chooses.
+const AUTO_SCRUB_INTERVAL_MS_MAX: u64 = 3_600_000;
 
 /// `remote.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +38,9 @@ pub struct RemoteSection {
     pub upload_ms_max: u64,
     /// How long objects outlive their topic's deletion or a recovery, in milliseconds.
     pub delete_after_ms: u64,
+    /// The time between two scrubs of a partition, in milliseconds; 0 disables them. `None`:
+    /// [`Self::upload_ms_max`], but at most an hour.
+    pub scrub_interval_ms: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -59,6 +66,7 @@ impl Default for RemoteSection {
             cache_bytes: 1 << 30,
             upload_ms_max: 3_600_000,
             delete_after_ms: 86_400_000,
+            scrub_interval_ms: None,
         }
     }
 }
@@ -72,6 +80,12 @@ impl RemoteSection {
     /// Sets the access key's secret. Empty text unsets it.
     pub fn set_secret_access_key(&mut self, secret: &str) {
         self.secret_access_key = parse_text(secret).map(Secret);
+    }
+
+    /// Returns the time between two scrubs of a partition, unless they are disabled.
+    pub(crate) fn scrub_interval(&self) -> Option<Duration> {
+        let auto = self.upload_ms_max.min(AUTO_SCRUB_INTERVAL_MS_MAX);
+        Some(self.scrub_interval_ms.unwrap_or(auto)).filter(|ms| *ms > 0).map(Duration::from_millis)
     }
 
     /// Checks that the keys are consistent, and returns the settings of the store, if there is one.
@@ -165,6 +179,21 @@ pub(super) const PATH_STYLE: Key = Key {
         Ok(())
     },
     get: |config| config.remote.path_style.map_or_else(|| "auto".to_owned(), |it| it.to_string()),
+};
+
+pub(super) const SCRUB_INTERVAL: Key = Key {
+    name: "remote.scrub_interval_ms",
+    values: "a number in 0..=2_592_000_000, or auto",
+    set: |config, text| {
+        config.remote.scrub_interval_ms = match text.trim() {
+            "auto" => None,
+            _ => Some(parse_number("remote.scrub_interval_ms", text, 0..=2_592_000_000)?),
+        };
+        Ok(())
+    },
+    get: |config| {
+        config.remote.scrub_interval_ms.map_or_else(|| "auto".to_owned(), |ms| ms.to_string())
+    },
 };
 
 pub(super) const CREDENTIALS: Key = Key {

@@ -83,6 +83,7 @@ impl Shared {
         }
         let tiering = Tiering::start(
             node.clone(),
+            Arc::clone(&calls),
             Arc::clone(&clock),
             tasks.clone(),
             Arc::clone(&metrics),

@@ -70,6 +70,20 @@ impl PartitionHandle {
         self.shared.remote_log.get()?.damage()
     }
 
+    /// Returns the offset at which that reader failed.
+    #[doc(hidden)]
+    pub fn remote_damaged_offset(&self) -> Option<u64> {
+        self.shared.remote_log.get()?.damaged_offset()
+    }
+
+    /// Withdraws the report of damage at `offset`, whose object has proved to be intact.
+    #[doc(hidden)]
+    pub fn forget_remote_damage(&self, offset: u64) {
+        if let Some(log) = self.shared.remote_log.get() {
+            log.forget_damage(offset);
+        }
+    }
+
     /// Starts to download the records at the offset of a `NotCached` error.
     #[doc(hidden)]
     pub fn download(&self, offset: u64) -> Download {

@@ -179,6 +179,14 @@ impl RemoteLog {
         (offset >= self.replica.borrow().log_start_offset).then_some(message)
     }
 
+    pub(super) fn damaged_offset(&self) -> Option<u64> {
+        self.damage.lock().as_ref().map(|(offset, _)| *offset)
+    }
+
+    pub(super) fn forget_damage(&self, offset: u64) {
+        self.damage.lock().take_if(|(damaged, _)| *damaged == offset);
+    }
+
     /// Starts to download about `ranges` ranges from `from` on, as far as memory is free.
     async fn read_ahead(&self, from: u64, ranges: u64) -> Result<(), StoreError> {
         let pointer = self.pointer()?;

@@ -394,7 +394,10 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::CallRemoteRequest,
     ) -> Result<internal::CallRemoteResponse, PeerError> {
-        let wait = if request.check { REMOTE_CHECK_MAX } else { Duration::ZERO };
+        let wait = match request.check {
+            true => REMOTE_CHECK_MAX,
+            false => Duration::from_millis(request.wait_ms.into()),
+        };
         self.call_with_wait(address, node_methods::CALL_REMOTE, request, wait).await
     }
 

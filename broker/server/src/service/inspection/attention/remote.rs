@@ -9,10 +9,12 @@ use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::service::inspection::finding::{Count, Finding, Kind};
 use crate::service::inspection::{InspectionService, LOOKUP_TIMEOUT};
+use crate::tiering::NOT_OWNER;
 
 impl InspectionService {
     pub(super) async fn remote_findings(&self, principal: &Principal) -> Vec<Finding> {
-        let Ok(mut status) = tokio::time::timeout(LOOKUP_TIMEOUT, self.remote.stalled()).await
+        let Ok((mut status, mut scrubs)) =
+            tokio::time::timeout(LOOKUP_TIMEOUT, self.remote.troubles()).await
         else {
             return vec![Finding::unchecked(Resource::Cluster, "tiered storage")];
         };
@@ -25,12 +27,30 @@ impl InspectionService {
             // An error can name the store.
             status.partitions.iter_mut().for_each(|it| it.error.clear());
         }
+        // A reader's report of damage also counts as a stall, but the scrub describes it better.
+        status.partitions.retain(|stalled| {
+            stalled.pending_age_ms > 0
+                || !scrubs.iter().any(|it| {
+                    !it.damage.is_empty()
+                        && (&it.topic, it.partition) == (&stalled.topic, stalled.partition)
+                })
+        });
         let mut findings = stalled_topics(&status.partitions);
+        scrubs.retain(|it| self.authorizer.may_see(principal, Resource::Topic(&it.topic)));
+        findings.extend(damaged_topics(&scrubs));
+        if let failed @ 1.. = scrubs.iter().filter(|it| !it.error.is_empty()).count() {
+            let what =
+                format!("the objects of {}", Count::new(failed as u64, false).of("partition"));
+            findings.push(Finding::unchecked(Resource::Cluster, &what));
+        }
         if !status.silent_node_ids.is_empty() {
             findings.push(Finding::unchecked(Resource::Cluster, "some nodes' uploads"));
         }
         if !sees_cluster {
             return findings;
+        }
+        if self.node.shared_view().tiering.ownership().lost_to.is_some() {
+            findings.push(Finding::new(Kind::RemoteNotOwned, Resource::Cluster, NOT_OWNER));
         }
         for v1::RemoteNodeProblem { node_id, message } in &status.problems {
             let text = format!("node {node_id}: {message}");
@@ -48,6 +68,27 @@ impl InspectionService {
         }
         findings
     }
+}
+
+/// Returns one finding for each topic, which describes its first damaged partition.
+fn damaged_topics(scrubs: &[v1::PartitionScrub]) -> Vec<Finding> {
+    let mut by_topic: BTreeMap<&str, BTreeMap<u32, &v1::PartitionScrub>> = BTreeMap::new();
+    for scrub in scrubs.iter().filter(|it| !it.damage.is_empty()) {
+        by_topic.entry(&scrub.topic).or_default().insert(scrub.partition, scrub);
+    }
+    let findings = by_topic.into_iter().filter_map(|(topic, damaged)| {
+        let count = Count::new(damaged.values().map(|it| it.damaged_objects).sum(), false);
+        let (partition, first) = damaged.first_key_value()?;
+        let predicate = format!(
+            "has {} in {}; partition {partition}: {}",
+            count.of("missing or damaged object"),
+            Count::new(damaged.len() as u64, false).of("partition"),
+            first.describe_damage()?
+        );
+        let finding = Finding::about(Kind::ObjectsDamaged, Resource::Topic(topic), &predicate);
+        Some(finding.count(count).command("remote status"))
+    });
+    findings.collect()
 }
 
 /// Returns one finding for each topic, which names its oldest pending range.

@@ -20,6 +20,9 @@ use crate::web::console::{command, done, head, redirect, table};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
+/// The most partitions whose damage the page describes.
+const DAMAGED_SHOWN_MAX: usize = 10;
+
 const DONE: [(&str, &str); 3] = [
     ("added", "The partitions were added."),
     (
@@ -37,7 +40,7 @@ pub(in crate::web) async fn show(
 ) -> Result<Response, HttpError> {
     let notice = done(request.uri(), &DONE)?;
     let page = TopicPage::load(&web, &caller, &topic).await?;
-    Ok(render(&page, notice, &Form::default()))
+    Ok(render(&page, &scrubs(&page).await?, notice, &Form::default()))
 }
 
 /// Shows the page again with the form that failed, or passes a success on.
@@ -50,11 +53,21 @@ pub(in crate::web) async fn or_form(
 ) -> Result<Response, HttpError> {
     let Err(error) = outcome else { return outcome };
     let page = TopicPage::load(web, caller, topic).await?;
-    Ok(render(&page, html! {}, &Form::submitted(fields, Some(&error))))
+    Ok(render(&page, &scrubs(&page).await?, html! {}, &Form::submitted(fields, Some(&error))))
+}
+
+async fn scrubs(page: &TopicPage<'_>) -> Result<Vec<v1::PartitionScrub>, HttpError> {
+    let topics = vec![page.name().to_owned()];
+    Ok(page.web.service.remote().scrubs(&page.caller.principal, topics, false).await?)
 }
 
 /// The three forms have no field name in common, so they share one state.
-fn render(page: &TopicPage<'_>, notice: Markup, form: &Form<'_>) -> Response {
+fn render(
+    page: &TopicPage<'_>,
+    scrubs: &[v1::PartitionScrub],
+    notice: Markup,
+    form: &Form<'_>,
+) -> Response {
     let (topic, described) = (page.name(), &page.described);
     let content = html! {
         (notice)
@@ -66,7 +79,10 @@ fn render(page: &TopicPage<'_>, notice: Markup, form: &Form<'_>) -> Response {
                 @if let Some(failed) = page.tiers.iter().find(|it| !it.error.is_empty()) {
                     p.notice.bad { "Partition " (failed.partition) ": " (failed.error) }
                 }
-                (table("Tiered storage", tier_table(&page.tiers)))
+                @for (partition, damage) in scrubs.iter().filter_map(|it| Some((it.partition, it.describe_damage()?))).take(DAMAGED_SHOWN_MAX) {
+                    p.notice.bad { "Partition " (partition) ": " (damage) "." }
+                }
+                (table("Tiered storage", tier_table(&page.tiers, scrubs)))
             }
         }
         div.cards {
@@ -130,12 +146,16 @@ fn partition_table(partitions: &[v1::Partition]) -> Markup {
     }
 }
 
-fn tier_table(partitions: &[v1::RemotePartitionStatus]) -> Markup {
+fn tier_table(partitions: &[v1::RemotePartitionStatus], scrubs: &[v1::PartitionScrub]) -> Markup {
+    let scrub_state = |partition: u32| {
+        let found = scrubs.binary_search_by_key(&partition, |scrub| scrub.partition);
+        found.map_or("unknown", |at| scrubs[at].state_name())
+    };
     html! {
         table.stack {
             (head(&[
                 Text("Partition"), Text("Uploads"), Number("First local offset"), Number("Next to upload"),
-                Number("Local size"), Number("Remote size"),
+                Number("Local size"), Number("Remote size"), Text("Objects"),
             ]))
             tbody { @for it in partitions { tr {
                 th scope="row" { span.narrow { "Partition " } (it.partition) }
@@ -148,6 +168,8 @@ fn tier_table(partitions: &[v1::RemotePartitionStatus]) -> Markup {
                 ] {
                     td.number data-label=(label) { @if it.is_known() { (value) } @else { (UNKNOWN) } }
                 }
+                @let objects = scrub_state(it.partition);
+                td data-label="Objects" .bad[objects == "damaged"] { (objects) }
             } } }
         }
     }

@@ -10,6 +10,8 @@ pub use highwater_proto::deletion::{DESTRUCTIVE_QUEUE_KEYS, DESTRUCTIVE_TOPIC_KE
 use highwater_proto::v1;
 use highwater_proto::v1::loss_service_preview_request::Change as ConsumerChange;
 use highwater_proto::v1::preview_loss_request::Change as WireChange;
+#[doc(hidden)]
+pub use highwater_proto::views::inspection::is_risk;
 pub use highwater_proto::views::inspection::{Attention, Finding, LossPreview};
 
 use crate::admin::Admin;

@@ -7,7 +7,7 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use highwater_client::inspection::Attention;
+use highwater_client::inspection::{Attention, is_risk};
 use highwater_client::{Admin, HealthCheck, escape, reason};
 use indicatif::ProgressBar;
 use serde::Serialize;
@@ -29,6 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long `--wait` looks for events at risk, once it has its result.
+const RISKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 const HEALTH_CONTEXT: &str = "checking the cluster's health";
 
@@ -82,7 +85,7 @@ impl Attempt {
 /// Prints the cluster's health. With `wait`, first runs [`wait_until_check_passes`].
 pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Result<(), Failure> {
     let (health, attention) = match wait {
-        true => (wait_for_health(session).await?, None),
+        true => (wait_for_health(session).await?, risks(session).await),
         false => {
             let admin = session.connect().await?.admin();
             let attention =
@@ -91,26 +94,12 @@ pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Re
             (health?, attention.inspect_err(warn_unless_unsupported).ok())
         }
     };
-    let report = ReportView { health, attention };
-    output::show(session.format(out), &report, |ReportView { health, attention }| {
-        let mut text = match (health.healthy, health.problems.is_empty()) {
-            (true, _) => "healthy\n".to_owned(),
-            (false, true) => "changes are still in progress\n".to_owned(),
-            (false, false) => {
-                let severity = match health.leaderless_partitions {
-                    // A node that has not joined the cluster reports no partitions at all.
-                    0 if health.under_replicated_partitions == 0
-                        && health.dead_nodes.is_empty() =>
-                    {
-                        "degraded".to_owned()
-                    }
-                    0 => "degraded, but every partition has a leader".to_owned(),
-                    1 => "1 partition is down".to_owned(),
-                    count => format!("{count} partitions are down"),
-                };
-                format!("unhealthy: {severity}\n{}", lines(&health.problems))
-            }
-        };
+    let report = ReportView { health, attention: attention.clone().filter(|_| !wait) };
+    output::show(session.format(out), &report, |ReportView { health, .. }| {
+        let mut text = format!("{}\n", escape::line(&headline(health, attention.as_ref())));
+        if !health.healthy {
+            text += &lines(&health.problems);
+        }
         if !health.in_progress.is_empty() {
             text += &format!("in progress\n{}", lines(&health.in_progress));
         }
@@ -124,6 +113,40 @@ pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Re
         text
     })?;
     if report.health.healthy { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
+}
+
+fn headline(health: &HealthView, attention: Option<&Attention>) -> String {
+    let verdict = match (health.healthy, health.problems.is_empty()) {
+        (true, _) => "healthy".to_owned(),
+        (false, true) => "changes are still in progress".to_owned(),
+        (false, false) => match health.leaderless_partitions {
+            // A node that has not joined the cluster reports no partitions at all.
+            0 if health.under_replicated_partitions == 0 && health.dead_nodes.is_empty() => {
+                "unhealthy: degraded".to_owned()
+            }
+            0 => "unhealthy: degraded, but every partition has a leader".to_owned(),
+            1 => "unhealthy: 1 partition is down".to_owned(),
+            count => format!("unhealthy: {count} partitions are down"),
+        },
+    };
+    let Some(Attention { events_at_risk, findings, .. }) = attention else { return verdict };
+    match events_at_risk {
+        Some(why) if health.healthy => format!("{verdict}, but events are at risk: {why}"),
+        Some(why) => format!("{verdict}; events are at risk: {why}"),
+        None if health.healthy && findings.iter().any(|it| it.kind == "unchecked") => {
+            format!("{verdict}, but not everything could be checked")
+        }
+        None => verdict,
+    }
+}
+
+/// Returns only the findings that put events at risk. A failure must not affect `--wait`.
+async fn risks(session: &Session) -> Option<Attention> {
+    let attention = async { session.connect().await.ok()?.admin().attention().await.ok() };
+    let mut attention = tokio::time::timeout(RISKS_TIMEOUT, attention).await.ok()??;
+    attention.findings.retain(|finding| is_risk(&finding.kind));
+    attention.omitted = 0;
+    Some(attention)
 }
 
 fn warn_unless_unsupported(failure: &Failure) {

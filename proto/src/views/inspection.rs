@@ -4,6 +4,32 @@ use serde::Serialize;
 
 use crate::v1;
 
+/// The kinds of findings that put events at risk, each with the clause that a headline shows.
+const RISKS: &[(&str, &str)] = &[
+    ("objects_damaged", "the object store has lost events"),
+    ("remote_not_owned", "this cluster may not use its object store"),
+    ("remote_problem", "a node cannot use the object store"),
+    ("uploads_stalled", "uploads have stalled"),
+    ("mirror_degraded", "a mirror is degraded"),
+    ("mirror_behind", "a mirror is behind"),
+    ("unmirrored_offsets", "a stopped mirror lacks events"),
+    ("skipped_offsets", "a mirror skipped events"),
+];
+
+/// Whether a finding of this kind changes the headline of the cluster's health.
+#[doc(hidden)]
+pub fn is_risk(kind: &str) -> bool {
+    RISKS.iter().any(|(risky, _)| *risky == kind)
+}
+
+/// Returns why events are at risk, if a finding shows that.
+#[doc(hidden)]
+pub fn events_at_risk(findings: &[v1::Finding]) -> Option<String> {
+    let found = RISKS.iter().filter(|(kind, _)| findings.iter().any(|it| it.kind == *kind));
+    let clauses: Vec<&str> = found.map(|(_, clause)| *clause).collect();
+    (!clauses.is_empty()).then(|| clauses.join("; "))
+}
+
 /// One thing that needs attention, or that a change would destroy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
@@ -37,6 +63,8 @@ pub struct Attention {
     pub findings: Vec<Finding>,
     /// The number of further findings.
     pub omitted: u64,
+    /// Why events are at risk, for people; `None` if no finding shows that.
+    pub events_at_risk: Option<String>,
     /// Whether everything was checked.
     #[serde(rename = "complete")]
     pub is_complete: bool,
@@ -64,6 +92,7 @@ pub struct LossPreview {
 impl From<v1::GetAttentionResponse> for Attention {
     fn from(wire: v1::GetAttentionResponse) -> Self {
         Self {
+            events_at_risk: events_at_risk(&wire.findings),
             findings: wire.findings.into_iter().map(finding).collect(),
             omitted: wire.omitted.into_values().fold(0, u64::saturating_add),
             is_complete: wire.is_complete,

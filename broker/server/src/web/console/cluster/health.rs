@@ -1,5 +1,7 @@
 //! Renders the cluster's health, as `broker-cli cluster health` reports it.
 
+use highwater_proto::v1;
+use highwater_proto::views::inspection::events_at_risk;
 use maud::{Markup, html};
 
 use crate::service::{DeadNode, Health, Severity};
@@ -10,8 +12,16 @@ const FIRST_LINES: usize = 5;
 /// The limit on collapsed lines. The CLI shows all of them.
 const COLLAPSED_LINES_MAX: usize = 200;
 
-pub(in crate::web) fn summary(health: &Health) -> Markup {
+pub(in crate::web) fn summary(health: &Health, report: &v1::GetAttentionResponse) -> Markup {
+    let risk = events_at_risk(&report.findings);
+    let is_unchecked = report.findings.iter().any(|finding| finding.kind == "unchecked");
     let (tone, heading) = match health.severity() {
+        Severity::Healthy if risk.is_some() => {
+            ("busy", "The cluster is healthy, but events are at risk")
+        }
+        Severity::Healthy if is_unchecked => {
+            ("busy", "The cluster is healthy, but not everything could be checked")
+        }
         Severity::Healthy => ("good", "The cluster is healthy"),
         Severity::Degraded => ("busy", "The cluster is degraded"),
         Severity::PartlyDown => ("bad", "Part of the cluster is down"),
@@ -19,7 +29,11 @@ pub(in crate::web) fn summary(health: &Health) -> Markup {
     };
     html! {
         section class={ "verdict health " (tone) } {
-            h1 { (heading) }
+            h1 {
+                (heading)
+                @if risk.is_some() && health.severity() != Severity::Healthy { ", and events are at risk" }
+            }
+            @if let Some(risk) = &risk { p { "Why: " a href="/attention" { (risk) } "." } }
             (dead_nodes(health))
             (lines("", health.problems.iter().map(|problem| &problem.text).collect()))
             (lines("In progress:", health.in_progress.iter().collect()))

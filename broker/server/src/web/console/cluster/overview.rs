@@ -30,7 +30,7 @@ pub(in crate::web) async fn show(State(web): State<Arc<Web>>, caller: Caller) ->
     let nodes = health.map(|_| nodes::list(&web, &caller)).transpose()?;
     let main = html! {
         div id="health" data-refresh {
-            @if let Some(health) = health { (health::summary(health)) } @else { h1 { "Overview" } }
+            @if let Some(health) = health { (health::summary(health, &attention.report)) } @else { h1 { "Overview" } }
         }
         section.panel id="attention" data-refresh { (findings::overview(&attention.report)) }
         div id="totals" data-refresh { (totals(&statistics, nodes.as_deref())) }

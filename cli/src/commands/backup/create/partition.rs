@@ -1,8 +1,11 @@
 //! Copies one partition, reusing the files of the previous run that are still valid.
 
-use highwater_client::{Isolation, PartitionCut, StoredBatch};
+use std::ops::Range;
+
+use highwater_client::{Isolation, PartitionCut, StoredBatch, reason};
 
 use super::cut::Extent;
+use super::damage;
 use super::source::{Bounds, Reader, Source};
 use crate::backup::data::{self, Digest, Summary};
 use crate::backup::manifest::{BatchId, DataFile, PartitionCopy, topic_directory};
@@ -23,6 +26,8 @@ pub(super) struct CopyResult {
     pub(super) new_bytes: u64,
     /// The offsets that were deleted before they could be read.
     pub(super) missing: Option<String>,
+    /// The offsets that were skipped because the object store has lost them.
+    pub(super) unreadable: Vec<String>,
     /// Whether it has records of a transaction that is not known to have committed before the cut.
     pub(super) may_split_transactions: bool,
 }
@@ -85,6 +90,7 @@ impl Source<'_> {
         staging: &Staging,
         previous: Option<&PartitionCopy>,
         extent: &Extent,
+        mut unreadable: Vec<Range<i64>>,
     ) -> Result<CopyResult, Failure> {
         let (initial, cut) = (extent.bounds, extent.transactions.as_ref());
         if cut.is_some_and(|cut| initial.end < cut.high_watermark()) {
@@ -98,7 +104,16 @@ impl Source<'_> {
         let tail = Bounds { start: stable.end, ..initial };
         let mut scope = Scope { stable, tail, cut, is_compacted: self.is_compacted() };
         for _ in 0..ATTEMPTS_MAX {
-            match self.attempt(repository, staging, previous, scope).await? {
+            let attempt = self.attempt(repository, staging, previous, scope, &unreadable).await;
+            if attempt.as_ref().is_err_and(|it| it.has_reason(reason::REMOTE_UNAVAILABLE)) {
+                // Only a read finds a corrupt block.
+                let mut found = damage::find(self.admin, std::slice::from_ref(self.topic)).await;
+                if let Some(offsets) = found.remove(&self.key()).filter(|it| *it != unreadable) {
+                    unreadable = offsets;
+                    continue;
+                }
+            }
+            match attempt? {
                 Attempt::Done(copied) => {
                     let (first, next) = (initial.start, scope.stable.start.min(initial.end));
                     let missing = (first < next)
@@ -133,12 +148,14 @@ impl Source<'_> {
         staging: &Staging,
         previous: Option<&PartitionCopy>,
         scope: Scope<'_>,
+        unreadable: &[Range<i64>],
     ) -> Result<Attempt, Failure> {
         let Scope { stable: bounds, is_compacted, .. } = scope;
         let mut reader = Reader::new(self, bounds, Isolation::Committed);
         let candidates = candidates(repository, previous, bounds).await?;
-        let reused =
-            self.reusable_prefix(&mut reader, candidates, bounds.start, is_compacted).await?;
+        let reused = self
+            .reusable_prefix(&mut reader, candidates, bounds.start, is_compacted, unreadable)
+            .await?;
         let reused_records: u64 = reused.iter().map(|candidate| candidate.records).sum();
         let mut files: Vec<DataFile> = reused.into_iter().map(|candidate| candidate.file).collect();
 
@@ -149,13 +166,26 @@ impl Source<'_> {
         result.copy.first_offset = bounds.start;
         let mut may_lack_tombstones = false;
         while position < reader.end {
+            if let Some(lost) = unreadable.iter().find(|lost| lost.contains(&position)) {
+                let end = lost.end.min(reader.end);
+                result.unreadable.push(format!("offsets {position} to {} of {self}", end - 1));
+                position = end;
+                writer.finish_file().await?;
+                continue;
+            }
             let has_earlier_data = position > bounds.start;
             let Some(batches) = reader.read(&mut position).await? else {
                 return Ok(Attempt::OutOfRange(position));
             };
             may_lack_tombstones |= reader.found_gap && has_earlier_data;
             for batch in batches.iter().take_while(|batch| batch.first_offset() < reader.end) {
-                writer.write(batch).await?;
+                if result.unreadable.is_empty() {
+                    writer.write(batch).await?;
+                } else {
+                    // As in the tail: no later run reuses this file, so one can fill the gap.
+                    let batch = batch.without_leader_epoch().map_err(Failure::error)?;
+                    writer.write(&batch).await?;
+                }
                 result.count(batch);
                 result.may_split_transactions |= scope.may_split_transaction(batch);
             }
@@ -226,6 +256,7 @@ impl Source<'_> {
         mut candidates: Vec<Candidate>,
         start: i64,
         is_compacted: bool,
+        unreadable: &[Range<i64>],
     ) -> Result<Vec<Candidate>, Failure> {
         if is_compacted || candidates.iter().any(|candidate| candidate.is_format_1) {
             let files = candidates.iter().map(|candidate| &candidate.file);
@@ -235,8 +266,10 @@ impl Source<'_> {
         }
         // In an append-only log, one matching batch implies that all earlier batches match.
         while let Some(last) = candidates.last() {
-            let batch = self.batch_at(last.file.next_offset - 1).await?;
-            if batch.as_ref().map(BatchId::from_batch) == last.last_batch {
+            let offset = last.file.next_offset - 1;
+            if !unreadable.iter().any(|lost| lost.contains(&offset))
+                && self.batch_at(offset).await?.as_ref().map(BatchId::from_batch) == last.last_batch
+            {
                 break;
             }
             candidates.pop();

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use highwater_proto::v1;
-pub use highwater_proto::views::mirror::{Mirror, MirrorProblem, MirroredPartition, MirroredTopic};
+pub use highwater_proto::views::mirror::{
+    Mirror, MirrorFinding, MirrorProblem, MirrorVerification, MirroredPartition, MirroredTopic,
+};
 
 use crate::admin::Admin;
 use crate::error::{AdminError, reason};
@@ -44,6 +46,28 @@ impl Admin {
     pub async fn describe_mirror(&self, name: &str) -> Result<Mirror, AdminError> {
         let request = v1::DescribeMirrorRequest { name: name.to_owned() };
         self.call(RetryMode::Always, request).await.map(described)
+    }
+
+    /// Compares the matching topics with the source, as a switch does, and stops nothing; no patterns
+    /// means all topics. Brokers before version 0.5.0 return `UNIMPLEMENTED`.
+    pub async fn verify_mirror(
+        &self,
+        name: &str,
+        patterns: &[String],
+    ) -> Result<MirrorVerification, AdminError> {
+        self.call_waiting(verify_request(name, patterns)).await.map(MirrorVerification::from)
+    }
+
+    /// Like [`Self::verify_mirror`], but uses the mirror's latest comparison instead of waiting for
+    /// the source. After a switch, this returns what the switch found.
+    pub async fn latest_mirror_verification(
+        &self,
+        name: &str,
+        patterns: &[String],
+    ) -> Result<MirrorVerification, AdminError> {
+        let mut request = verify_request(name, patterns);
+        request.use_latest = true;
+        self.call_waiting(request).await.map(MirrorVerification::from)
     }
 
     /// Makes the matching topics writable without loss; no patterns means all topics. It fails and
@@ -84,6 +108,12 @@ impl Admin {
             listed => Ok(listed?.mirrors),
         }
     }
+}
+
+fn verify_request(name: &str, patterns: &[String]) -> v1::VerifyMirrorRequest {
+    let mut request = v1::VerifyMirrorRequest::default();
+    (request.name, request.patterns) = (name.to_owned(), patterns.to_vec());
+    request
 }
 
 fn described(response: v1::MirrorResponse) -> Mirror {

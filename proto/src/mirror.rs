@@ -1,6 +1,6 @@
 //! Summaries of a mirror's description, so that the CLI, the HTTP API and the console agree.
 
-use crate::v1::{Mirror, MirroredTopic, MirroredTopicState};
+use crate::v1::{Mirror, MirrorVerification, MirroredTopic, MirroredTopicState};
 
 impl MirroredTopicState {
     /// Returns the name that users see.
@@ -51,6 +51,20 @@ impl Mirror {
             "catching-up"
         } else {
             "mirroring"
+        }
+    }
+}
+
+impl MirrorVerification {
+    /// Returns `incomplete` if something is missing, `unknown` if it may be, or else `complete`.
+    pub fn result_name(&self) -> &'static str {
+        let has = |severity: &str| self.findings.iter().any(|finding| finding.severity == severity);
+        if has("missing") {
+            "incomplete"
+        } else if has("unknown") {
+            "unknown"
+        } else {
+            "complete"
         }
     }
 }

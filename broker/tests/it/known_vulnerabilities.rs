@@ -103,6 +103,7 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
             "ClusterService/GetHealth",
             "MirrorService/Describe",
             "MirrorService/List",
+            "MirrorVerificationService/Verify",
             "RegistryService/List",
             "RegistryService/Watch",
         ],

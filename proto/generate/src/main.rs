@@ -15,7 +15,9 @@ const HEADER: &str = "\
 ";
 
 /// The public messages that may gain fields. Those released up to version 0.4.0 cannot.
-const NON_EXHAUSTIVE: [&str; 12] = [
+const NON_EXHAUSTIVE: [&str; 34] = [
+    "CheckVisibilityRequest",
+    "CheckVisibilityResponse",
     "DryRunChange",
     "DryRunRequest",
     "DryRunResponse",
@@ -23,11 +25,31 @@ const NON_EXHAUSTIVE: [&str; 12] = [
     "KeptOffsets",
     "ListKeptFiltersRequest",
     "ListKeptFiltersResponse",
+    "ListScrubsRequest",
+    "ListScrubsResponse",
     "LossServicePreviewRequest",
+    "MirrorFinding",
+    "MirrorVerification",
+    "PartitionScrub",
+    "PlanRemoteTakeOverRequest",
+    "PlanRemoteTakeOverResponse",
     "QueueFilterServiceUpdateRequest",
+    "RecoveryPlan",
+    "RecoveryServiceRecoverRequest",
+    "RecoveryServiceRecoverResponse",
+    "RemoteDamage",
+    "RemoteScrubServiceCheckRequest",
+    "RemoteScrubServiceCheckResponse",
     "SetKeptFiltersRequest",
     "SetKeptFiltersResponse",
     "SideEffect",
+    "TakeOverRemoteRequest",
+    "TakeOverRemoteResponse",
+    "UnknownUploads",
+    "UnusedRemoteObjects",
+    "UploadedCopy",
+    "UploadsChoice",
+    "VerifyMirrorRequest",
 ];
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;

@@ -349,7 +349,7 @@ pub mod authorization {
     }
 }
 /// A mirror. Its source's address and credentials are in the nodes' configuration.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MirrorImage {
     /// Its name, which is also its source's.
     #[prost(string, tag = "1")]
@@ -375,6 +375,15 @@ pub struct MirrorImage {
     /// The start of a recently completed round, in milliseconds since the Unix epoch.
     #[prost(int64, optional, tag = "8")]
     pub recovery_point_ms: ::core::option::Option<i64>,
+    /// What was last stored of the source. This and the next two fields need feature level 8.
+    #[prost(message, optional, tag = "9")]
+    pub survey: ::core::option::Option<MirrorSurvey>,
+    /// Its promotions and failovers, oldest first.
+    #[prost(message, repeated, tag = "10")]
+    pub switches: ::prost::alloc::vec::Vec<MirrorSwitch>,
+    /// The settings that they replaced.
+    #[prost(message, repeated, tag = "11")]
+    pub suspended: ::prost::alloc::vec::Vec<SuspendedSetting>,
 }
 /// A topic that a mirror created.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -399,7 +408,7 @@ pub struct MirroredTopicImage {
     pub failure: ::prost::alloc::string::String,
 }
 /// Changes or deletes a mirror.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeMirror {
     /// The mirror's name.
     #[prost(string, tag = "1")]
@@ -408,13 +417,13 @@ pub struct ChangeMirror {
     #[prost(uint64, tag = "2")]
     pub id: u64,
     /// The change.
-    #[prost(oneof = "change_mirror::Change", tags = "3, 5, 6, 7, 8, 9, 4")]
+    #[prost(oneof = "change_mirror::Change", tags = "3, 5, 6, 7, 8, 9, 4, 10")]
     pub change: ::core::option::Option<change_mirror::Change>,
 }
 /// Nested message and enum types in `ChangeMirror`.
 pub mod change_mirror {
     /// The change.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Change {
         /// Replaces the patterns.
         #[prost(message, tag = "3")]
@@ -437,6 +446,9 @@ pub mod change_mirror {
         /// Deletes the mirror, and keeps its topics.
         #[prost(bool, tag = "4")]
         Delete(bool),
+        /// Replaces what is known of the source. Feature level 8.
+        #[prost(message, tag = "10")]
+        Survey(super::MirrorSurvey),
     }
 }
 /// A mirror's new patterns.
@@ -447,7 +459,7 @@ pub struct SetMirrorPatterns {
     pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Promotes topics, or fails them over.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StopMirroredTopics {
     /// Their ids in this cluster.
     #[prost(string, repeated, tag = "1")]
@@ -461,13 +473,101 @@ pub struct StopMirroredTopics {
     /// The latest recovery point, if the proposer knows it.
     #[prost(int64, optional, tag = "4")]
     pub recovery_point_ms: ::core::option::Option<i64>,
+    /// The result of the verification. This and the next field need feature level 8.
+    #[prost(message, optional, tag = "5")]
+    pub record: ::core::option::Option<MirrorSwitch>,
+    /// What is known of the source.
+    #[prost(message, optional, tag = "6")]
+    pub survey: ::core::option::Option<MirrorSurvey>,
 }
 /// Records that every partition of these topics has the end of mirroring in its log.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FinishMirroredTopics {
     /// Their ids in this cluster.
     #[prost(string, repeated, tag = "1")]
     pub topic_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Their settings that must not take effect. Feature level 8.
+    #[prost(message, repeated, tag = "2")]
+    pub suspended: ::prost::alloc::vec::Vec<SuspendedSetting>,
+}
+/// What a mirror knows of its source from the last comparison that succeeded.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorSurvey {
+    /// When that comparison began, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "1")]
+    pub compared_ms: i64,
+    /// The topics that had a copy which had not begun to stop.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The source's partitions, by the Raft group of their copy.
+    #[prost(btree_map = "uint64, message", tag = "3")]
+    pub partitions: ::prost::alloc::collections::BTreeMap<u64, SurveyedPartition>,
+    /// The topics that a round has covered, each as the Raft group of its first partition.
+    #[prost(uint64, repeated, tag = "4")]
+    pub covered: ::prost::alloc::vec::Vec<u64>,
+    /// What the comparison found.
+    #[prost(message, repeated, tag = "5")]
+    pub findings: ::prost::alloc::vec::Vec<super::super::v1::MirrorFinding>,
+    /// What the last round could not copy.
+    #[prost(message, repeated, tag = "6")]
+    pub round_findings: ::prost::alloc::vec::Vec<super::super::v1::MirrorFinding>,
+    /// Whether a round had been waiting since an earlier comparison.
+    #[prost(bool, tag = "7")]
+    pub is_lagging: bool,
+}
+/// A partition's bounds at the source.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SurveyedPartition {
+    /// The log start offset.
+    #[prost(uint64, tag = "1")]
+    pub start_offset: u64,
+    /// The high watermark.
+    #[prost(uint64, tag = "2")]
+    pub end_offset: u64,
+    /// The copy's log start offset, read before the source's; 0 if it is unknown.
+    #[prost(uint64, tag = "3")]
+    pub copy_start_offset: u64,
+}
+/// A promotion or a failover.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorSwitch {
+    /// The ids of its topics in this cluster.
+    #[prost(string, repeated, tag = "1")]
+    pub topic_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether it was a failover.
+    #[prost(bool, tag = "2")]
+    pub is_failover: bool,
+    /// When it was verified, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub time_ms: i64,
+    /// The recovery point of its topics.
+    #[prost(int64, optional, tag = "4")]
+    pub recovery_point_ms: ::core::option::Option<i64>,
+    /// The findings that cannot be derived again once the topics have stopped.
+    #[prost(message, repeated, tag = "5")]
+    pub findings: ::prost::alloc::vec::Vec<super::super::v1::MirrorFinding>,
+}
+/// A topic setting that a switch replaces, because it would delete copied records.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SuspendedSetting {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Its id in this cluster.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The setting's name.
+    #[prost(string, tag = "3")]
+    pub key: ::prost::alloc::string::String,
+    /// The value that it had.
+    #[prost(string, tag = "4")]
+    pub value: ::prost::alloc::string::String,
+    /// The value that deletes nothing.
+    #[prost(string, tag = "5")]
+    pub replacement: ::prost::alloc::string::String,
+    /// The offsets that it would have deleted, if they could be counted.
+    #[prost(uint64, optional, tag = "6")]
+    pub offsets: ::core::option::Option<u64>,
 }
 /// Records that a topic cannot be copied any further.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -503,6 +603,76 @@ pub struct TieringImage {
     /// The time of the last recovery of the metadata or of a tiered partition.
     #[prost(int64, optional, tag = "5")]
     pub recovered_ms: ::core::option::Option<i64>,
+    /// Which cluster may change the objects. Feature level 8.
+    #[prost(message, optional, tag = "6")]
+    pub ownership: ::core::option::Option<RemoteOwnershipImage>,
+}
+/// What a cluster knows about the claims to its objects.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RemoteOwnershipImage {
+    /// Its greatest claim that has been seen in the store.
+    #[prost(message, optional, tag = "1")]
+    pub written: ::core::option::Option<RemoteClaimImage>,
+    /// Its greater claims, which may or may not have been written.
+    #[prost(message, repeated, tag = "2")]
+    pub pending: ::prost::alloc::vec::Vec<RemoteClaimImage>,
+    /// Another cluster's claim that is greater than `written`.
+    #[prost(message, optional, tag = "3")]
+    pub lost_to: ::core::option::Option<RemoteClaimImage>,
+    /// The metadata index at the last recovery of the metadata.
+    #[prost(uint64, tag = "4")]
+    pub recovered_index: u64,
+    /// When the cluster last took the objects over, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "5")]
+    pub handed_over_ms: i64,
+}
+/// A claim to a cluster's objects. The first four fields are its name, in the order of comparison.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoteClaimImage {
+    /// The number of take-overs so far.
+    #[prost(uint64, tag = "1")]
+    pub handovers: u64,
+    /// One more than that of the preceding claim.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// Whether its writer held the preceding claim.
+    #[prost(bool, tag = "3")]
+    pub is_renewal: bool,
+    /// A random number.
+    #[prost(fixed64, tag = "4")]
+    pub token: u64,
+    /// The metadata index at which the claim was added. The state machine sets it.
+    #[prost(uint64, tag = "5")]
+    pub index: u64,
+    /// The node that writes it.
+    #[prost(uint64, tag = "6")]
+    pub node_id: u64,
+    /// How often that node looks for challenges.
+    #[prost(uint64, tag = "7")]
+    pub check_interval_ms: u64,
+}
+/// Changes what a cluster knows about the claims to its objects.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeRemoteOwnership {
+    /// The change.
+    #[prost(oneof = "change_remote_ownership::Change", tags = "1, 2, 3")]
+    pub change: ::core::option::Option<change_remote_ownership::Change>,
+}
+/// Nested message and enum types in `ChangeRemoteOwnership`.
+pub mod change_remote_ownership {
+    /// The change.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        /// The cluster is about to write this claim.
+        #[prost(message, tag = "1")]
+        Add(super::RemoteClaimImage),
+        /// This claim of the cluster is the greatest in the store.
+        #[prost(message, tag = "2")]
+        Written(super::RemoteClaimImage),
+        /// This claim of another cluster is the greatest in the store.
+        #[prost(message, tag = "3")]
+        LostTo(super::RemoteClaimImage),
+    }
 }
 /// Requests the matching records of one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1240,6 +1410,50 @@ pub struct EpochFloorsImage {
     #[prost(uint64, tag = "3")]
     pub global: u64,
 }
+/// The requested part of the state that the mirror's user may see.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SourceInventory {
+    /// One entry for each partition of each queue.
+    #[prost(message, repeated, tag = "1")]
+    pub letters: ::prost::alloc::vec::Vec<QueueLetters>,
+    /// The number of pending schedules, by topic.
+    #[prost(btree_map = "string, uint64", tag = "2")]
+    pub pending_schedules: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// Whether there may be pending schedules that were not counted.
+    #[prost(bool, tag = "3")]
+    pub has_more_schedules: bool,
+}
+/// Which dead letters of a queue's partition are waiting.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueLetters {
+    /// The name of the queue, or of the share group that owns it.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The queue's topic.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition of that topic.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// Whether its leader responded. Otherwise the remaining fields are empty.
+    #[prost(bool, tag = "4")]
+    pub is_known: bool,
+    /// The dead-letter topic; empty if there is none.
+    #[prost(string, tag = "5")]
+    pub letter_topic: ::prost::alloc::string::String,
+    /// The partition of that topic which holds the letters.
+    #[prost(uint32, tag = "6")]
+    pub letter_partition: u32,
+    /// The offsets at which no letter is waiting, encoded as in RedrivenLetters.
+    #[prost(uint64, repeated, tag = "7")]
+    pub closed: ::prost::alloc::vec::Vec<u64>,
+    /// The number of waiting letters, if it is known.
+    #[prost(uint64, optional, tag = "8")]
+    pub waiting: ::core::option::Option<u64>,
+}
 /// A request about one mirror. Each can be repeated.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallMirrorRequest {
@@ -1253,7 +1467,7 @@ pub struct CallMirrorRequest {
     #[prost(uint32, tag = "3")]
     pub wait_ms: u32,
     /// What to do.
-    #[prost(oneof = "call_mirror_request::Request", tags = "4, 5, 6, 7")]
+    #[prost(oneof = "call_mirror_request::Request", tags = "4, 5, 6, 7, 8, 9, 10")]
     pub request: ::core::option::Option<call_mirror_request::Request>,
 }
 /// Nested message and enum types in `CallMirrorRequest`.
@@ -1273,6 +1487,15 @@ pub mod call_mirror_request {
         /// For the group's coordinator: returns `kept_offsets`.
         #[prost(message, tag = "7")]
         Offsets(super::MirroredOffsets),
+        /// For the metadata leader: compares the clusters now, and returns `ticket`.
+        #[prost(bool, tag = "8")]
+        Refresh(bool),
+        /// For any node of a source: returns `letters`.
+        #[prost(bool, tag = "9")]
+        ReadLetters(bool),
+        /// For the partitions' leader.
+        #[prost(message, tag = "10")]
+        StoreLetters(super::MirroredLetterList),
     }
 }
 /// The result of one request.
@@ -1290,6 +1513,12 @@ pub struct CallMirrorResponse {
     /// The number of offsets that were not stored, because the group is in use in this cluster.
     #[prost(uint64, tag = "4")]
     pub kept_offsets: u64,
+    /// A new ticket for `compare`, if the source responded.
+    #[prost(uint64, optional, tag = "5")]
+    pub ticket: ::core::option::Option<u64>,
+    /// The dead letters of the queues' partitions that the node leads.
+    #[prost(message, repeated, tag = "6")]
+    pub letters: ::prost::alloc::vec::Vec<QueueLetters>,
 }
 /// What a mirror's controller has learned since its node became the metadata leader.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1306,6 +1535,15 @@ pub struct MirrorControllerStatus {
     /// By how many offsets the lag has recently shrunk per minute; 0 if it has not.
     #[prost(uint64, tag = "4")]
     pub catch_up_per_minute: u64,
+    /// The last comparison that succeeded. Earlier versions send only `problems`.
+    #[prost(message, optional, tag = "5")]
+    pub survey: ::core::option::Option<MirrorSurvey>,
+    /// The findings that hold only now, such as an error of the source.
+    #[prost(message, repeated, tag = "6")]
+    pub findings: ::prost::alloc::vec::Vec<super::super::v1::MirrorFinding>,
+    /// Until when `survey` counts as current; 0 after an error.
+    #[prost(int64, tag = "7")]
+    pub current_until_ms: i64,
 }
 /// Calls to the partitions that one node leads.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1321,7 +1559,7 @@ pub struct MirrorPartitionCall {
     #[prost(uint64, tag = "1")]
     pub raft_group: u64,
     /// The change, which is committed before the response.
-    #[prost(oneof = "mirror_partition_call::Change", tags = "2, 3, 4")]
+    #[prost(oneof = "mirror_partition_call::Change", tags = "2, 3, 4, 5, 6")]
     pub change: ::core::option::Option<mirror_partition_call::Change>,
 }
 /// Nested message and enum types in `MirrorPartitionCall`.
@@ -1338,6 +1576,13 @@ pub mod mirror_partition_call {
         /// Ends mirroring.
         #[prost(bool, tag = "4")]
         Stop(bool),
+        /// Starts to compare the last records with the source, unless that has begun for this ticket or a
+        /// higher one. The response does not wait for the result.
+        #[prost(uint64, tag = "5")]
+        Compare(u64),
+        /// Changes nothing, and adds `inspection` to the report, as `stop` does.
+        #[prost(bool, tag = "6")]
+        Inspect(bool),
     }
 }
 /// A queue's ack floor at the source.
@@ -1377,6 +1622,16 @@ pub struct MirrorPartitionReport {
     /// Why copying cannot continue.
     #[prost(string, optional, tag = "8")]
     pub failure: ::core::option::Option<::prost::alloc::string::String>,
+    /// The source's log start offset in the latest fetch, if that succeeded.
+    #[prost(uint64, optional, tag = "9")]
+    pub source_start_offset: ::core::option::Option<u64>,
+    /// The highest ticket whose comparison found the copy equal before that fetch, or 0. Absent if the
+    /// leader's version cannot compare.
+    #[prost(uint64, optional, tag = "10")]
+    pub compared_ticket: ::core::option::Option<u64>,
+    /// What only a switch needs to know.
+    #[prost(message, optional, tag = "11")]
+    pub inspection: ::core::option::Option<MirrorInspection>,
 }
 /// A group's offsets at the source, as one round read them.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1406,6 +1661,48 @@ pub struct MirroredOffset {
     /// Application data stored with the offset.
     #[prost(string, tag = "3")]
     pub metadata: ::prost::alloc::string::String,
+}
+/// What a partition's leader finds in its log before a switch.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorInspection {
+    /// The offsets that are older than `retention.ms`; absent if they could not be counted.
+    #[prost(uint64, optional, tag = "1")]
+    pub expired_offsets: ::core::option::Option<u64>,
+    /// The offsets beyond `retention.bytes`; absent if they could not be counted.
+    #[prost(uint64, optional, tag = "2")]
+    pub excess_offsets: ::core::option::Option<u64>,
+    /// The offsets that are only in the object store.
+    #[prost(uint64, tag = "3")]
+    pub remote_offsets: u64,
+    /// The timestamps of a few recent batches.
+    #[prost(int64, repeated, tag = "4")]
+    pub timestamps_ms: ::prost::alloc::vec::Vec<i64>,
+    /// When those batches were copied.
+    #[prost(int64, repeated, tag = "5")]
+    pub append_times_ms: ::prost::alloc::vec::Vec<i64>,
+}
+/// The dead letters to follow in the partitions that one node leads.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirroredLetterList {
+    /// At most one for each partition of a queue.
+    #[prost(message, repeated, tag = "1")]
+    pub letters: ::prost::alloc::vec::Vec<MirroredLetters>,
+}
+/// Which dead letters of a queue's partition are waiting at the source.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirroredLetters {
+    /// The name of the queue, or of the share group that owns it.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The Raft group of the queue's partition.
+    #[prost(uint64, tag = "2")]
+    pub raft_group: u64,
+    /// The Raft group of the partition that holds the letters.
+    #[prost(uint64, tag = "3")]
+    pub letter_group: u64,
+    /// The offsets at which no letter is waiting, encoded as in RedrivenLetters.
+    #[prost(uint64, repeated, tag = "4")]
+    pub closed: ::prost::alloc::vec::Vec<u64>,
 }
 /// Generated client implementations.
 pub mod mirror_node_service_client {
@@ -2162,6 +2459,34 @@ pub struct QuorumReplica {
     #[prost(int64, optional, tag = "7")]
     pub last_caught_up_ms: ::core::option::Option<i64>,
 }
+/// Names a partition's manifest in the remote store, and summarizes its objects.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemotePointerImage {
+    /// The manifest's generation.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// The random part of the manifest's name.
+    #[prost(fixed64, tag = "2")]
+    pub random: u64,
+    /// The first offset of the first object.
+    #[prost(uint64, tag = "3")]
+    pub start_offset: u64,
+    /// The offset after the remote records.
+    #[prost(uint64, tag = "4")]
+    pub end_offset: u64,
+    /// The size of all objects.
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+    /// The last append time of the first object, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "6")]
+    pub oldest_time_ms: i64,
+    /// The last append time of the last object, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "7")]
+    pub newest_time_ms: i64,
+    /// Replicas may drop the records below this offset.
+    #[prost(uint64, tag = "8")]
+    pub local_start_offset: u64,
+}
 /// Requests a node's copies of a Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetCopiesRequest {
@@ -2175,6 +2500,23 @@ pub struct GetCopiesResponse {
     /// The copies, including those set aside.
     #[prost(message, repeated, tag = "1")]
     pub copies: ::prost::alloc::vec::Vec<super::super::v1::ReplicaCopy>,
+    /// Describes the first of `copies`. Absent from a node that ignores
+    /// `RecoverGroupRequest.uploads`.
+    #[prost(message, optional, tag = "2")]
+    pub history: ::core::option::Option<CopyHistory>,
+}
+/// What is needed to compare a copy of a partition with the records in the object store.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyHistory {
+    /// The copy has no local record below this offset.
+    #[prost(uint64, tag = "1")]
+    pub local_start_offset: u64,
+    /// The generation of the manifest that its pointer names, or 0.
+    #[prost(uint64, tag = "2")]
+    pub manifest_generation: u64,
+    /// The first offset of each of its last leader epochs, by epoch. Empty unless it is in service.
+    #[prost(btree_map = "uint64, uint64", tag = "3")]
+    pub epoch_starts: ::prost::alloc::collections::BTreeMap<u64, u64>,
 }
 /// Restarts a Raft group from one copy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2188,6 +2530,28 @@ pub struct RecoverGroupRequest {
     /// Every leader epoch of the group so far is below this one.
     #[prost(uint64, tag = "3")]
     pub leader_epoch: u64,
+    /// If set, the copy is set aside, and the new replica continues from the object store.
+    #[prost(message, optional, tag = "4")]
+    pub uploads: ::core::option::Option<UploadsContinuation>,
+}
+/// The start of a log whose records are all in the object store.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadsContinuation {
+    /// The log starts at the pointer's end.
+    #[prost(message, optional, tag = "1")]
+    pub pointer: ::core::option::Option<RemotePointerImage>,
+    /// The first offset that users may read.
+    #[prost(uint64, tag = "2")]
+    pub log_start_offset: u64,
+    /// The leader epoch of the last record.
+    #[prost(uint64, tag = "3")]
+    pub last_epoch: u64,
+    /// Whether all that the copy has committed is part of the uploaded history.
+    #[prost(bool, tag = "4")]
+    pub shares_history: bool,
+    /// Whether that also holds for the copy's uncommitted records.
+    #[prost(bool, tag = "5")]
+    pub includes_copy: bool,
 }
 /// The group has a leader again.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3474,7 +3838,7 @@ pub struct MetadataCommand {
     /// The command type.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94, 95"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -3582,6 +3946,9 @@ pub mod metadata_command {
         /// The deleted topic with this id has no objects left in the store. Feature level 7.
         #[prost(string, tag = "94")]
         ForgetRemoteTopic(::prost::alloc::string::String),
+        /// Records a claim to the objects in the store. Feature level 8.
+        #[prost(message, tag = "95")]
+        ChangeRemoteOwnership(super::ChangeRemoteOwnership),
     }
 }
 /// Identifies a command across retries.
@@ -8961,6 +9328,21 @@ pub struct CallRemoteRequest {
     /// Whether to omit the partitions whose uploads are not stalled.
     #[prost(bool, tag = "3")]
     pub only_stalled: bool,
+    /// What to do unless `check` is set. Version 0.4.0 ignores this and the following fields.
+    #[prost(enumeration = "RemoteCall", tag = "10")]
+    pub call: i32,
+    /// Names the probes of one `remote check`. With `check`, any value but 0 makes the node write one.
+    #[prost(uint64, tag = "11")]
+    pub check_id: u64,
+    /// The nodes whose probes to look for.
+    #[prost(uint64, repeated, tag = "12")]
+    pub probe_node_ids: ::prost::alloc::vec::Vec<u64>,
+    /// The topics whose scrubs are requested; empty means all topics.
+    #[prost(string, repeated, tag = "13")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long the node may wait for the store.
+    #[prost(uint32, tag = "14")]
+    pub wait_ms: u32,
 }
 /// One node's result.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8971,6 +9353,72 @@ pub struct CallRemoteResponse {
     /// Set otherwise.
     #[prost(message, optional, tag = "2")]
     pub status: ::core::option::Option<super::super::v1::GetRemoteStatusResponse>,
+    /// Whether the test has left a probe in the store.
+    #[prost(bool, tag = "10")]
+    pub has_probe: bool,
+    /// Advice about the bucket, from the test.
+    #[prost(string, repeated, tag = "11")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The nodes whose probes were found.
+    #[prost(uint64, repeated, tag = "12")]
+    pub found_node_ids: ::prost::alloc::vec::Vec<u64>,
+    /// Why the store did not serve the call.
+    #[prost(string, tag = "13")]
+    pub error: ::prost::alloc::string::String,
+    /// The requested scrubs. With a status of only stalled partitions: the damaged and failed ones.
+    #[prost(message, repeated, tag = "14")]
+    pub scrubs: ::prost::alloc::vec::Vec<super::super::v1::PartitionScrub>,
+    /// The number of partitions that were not scrubbed in time.
+    #[prost(uint64, tag = "15")]
+    pub unfinished_scrubs: u64,
+    /// Whether the node has a store in which it looked for probes.
+    #[prost(bool, tag = "16")]
+    pub has_store: bool,
+}
+/// What a node does for a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RemoteCall {
+    /// Describes its partitions and problems.
+    Unspecified = 0,
+    /// Looks for other nodes' probes in its store.
+    FindProbes = 1,
+    /// Deletes its probe.
+    DeleteProbe = 2,
+    /// Returns its last scrubs.
+    ListScrubs = 3,
+    /// Scrubs, and returns the results.
+    Scrub = 4,
+    /// Scrubs, continues the rotating reads, and returns the results.
+    ScrubWithChecksums = 5,
+}
+impl RemoteCall {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REMOTE_CALL_UNSPECIFIED",
+            Self::FindProbes => "REMOTE_CALL_FIND_PROBES",
+            Self::DeleteProbe => "REMOTE_CALL_DELETE_PROBE",
+            Self::ListScrubs => "REMOTE_CALL_LIST_SCRUBS",
+            Self::Scrub => "REMOTE_CALL_SCRUB",
+            Self::ScrubWithChecksums => "REMOTE_CALL_SCRUB_WITH_CHECKSUMS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REMOTE_CALL_UNSPECIFIED" => Some(Self::Unspecified),
+            "REMOTE_CALL_FIND_PROBES" => Some(Self::FindProbes),
+            "REMOTE_CALL_DELETE_PROBE" => Some(Self::DeleteProbe),
+            "REMOTE_CALL_LIST_SCRUBS" => Some(Self::ListScrubs),
+            "REMOTE_CALL_SCRUB" => Some(Self::Scrub),
+            "REMOTE_CALL_SCRUB_WITH_CHECKSUMS" => Some(Self::ScrubWithChecksums),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod remote_node_service_client {
@@ -9673,32 +10121,4 @@ pub struct RemoteEntry {
     /// Absent if the partition is no longer tiered.
     #[prost(message, optional, tag = "2")]
     pub pointer: ::core::option::Option<RemotePointerImage>,
-}
-/// Names a partition's manifest in the remote store, and summarizes its objects.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemotePointerImage {
-    /// The manifest's generation.
-    #[prost(uint64, tag = "1")]
-    pub generation: u64,
-    /// The random part of the manifest's name.
-    #[prost(fixed64, tag = "2")]
-    pub random: u64,
-    /// The first offset of the first object.
-    #[prost(uint64, tag = "3")]
-    pub start_offset: u64,
-    /// The offset after the remote records.
-    #[prost(uint64, tag = "4")]
-    pub end_offset: u64,
-    /// The size of all objects.
-    #[prost(uint64, tag = "5")]
-    pub bytes: u64,
-    /// The last append time of the first object, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "6")]
-    pub oldest_time_ms: i64,
-    /// The last append time of the last object, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "7")]
-    pub newest_time_ms: i64,
-    /// Replicas may drop the records below this offset.
-    #[prost(uint64, tag = "8")]
-    pub local_start_offset: u64,
 }

@@ -1412,6 +1412,384 @@ pub mod access_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Requests a verification.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyMirrorRequest {
+    /// The mirror's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topics to verify. Empty means all.
+    #[prost(string, repeated, tag = "2")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether to use the latest comparison, instead of waiting for a new one.
+    #[prost(bool, tag = "3")]
+    pub use_latest: bool,
+}
+/// How the selected topics differ from the source.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorVerification {
+    /// The mirror's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether no finding is blocking.
+    #[prost(bool, tag = "2")]
+    pub can_promote: bool,
+    /// Whether the source has just been read. Otherwise counts are lower bounds.
+    #[prost(bool, tag = "3")]
+    pub is_current: bool,
+    /// When the source was last read, as a Unix time; absent if that is unknown.
+    #[prost(int64, optional, tag = "4")]
+    pub compared_ms: ::core::option::Option<i64>,
+    /// The selected topics have everything that the source committed before this Unix time, apart from
+    /// the findings.
+    #[prost(int64, optional, tag = "5")]
+    pub recovery_point_ms: ::core::option::Option<i64>,
+    /// At most 500, the most important first.
+    #[prost(message, repeated, tag = "6")]
+    pub findings: ::prost::alloc::vec::Vec<MirrorFinding>,
+}
+/// One difference from the source, or something that could not be checked.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorFinding {
+    /// What it reports, such as `topic_not_copied`. Later versions may add kinds.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// `missing` if the source has something that this cluster lacks, `unknown` if it may, or `note`.
+    #[prost(string, tag = "2")]
+    pub severity: ::prost::alloc::string::String,
+    /// Whether it prevents a promotion.
+    #[prost(bool, tag = "3")]
+    pub is_blocking: bool,
+    /// What is affected: `source`, `topic`, `setting`, `group`, `queue` or `schema`.
+    #[prost(string, tag = "4")]
+    pub resource: ::prost::alloc::string::String,
+    /// Its name. For a setting it is the topic's name, and for the source it is empty.
+    #[prost(string, tag = "5")]
+    pub name: ::prost::alloc::string::String,
+    /// The topics that it concerns. Empty means any.
+    #[prost(string, repeated, tag = "6")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of offsets, dead letters or schedules, if there is one and it is known.
+    #[prost(uint64, optional, tag = "7")]
+    pub count: ::core::option::Option<u64>,
+    /// A description for people, which names the resource: a clause without a full stop.
+    #[prost(string, tag = "8")]
+    pub text: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod mirror_verification_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Complements MirrorService. Any node accepts a request, which needs `see` on the cluster.
+    #[derive(Debug, Clone)]
+    pub struct MirrorVerificationServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MirrorVerificationServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MirrorVerificationServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorVerificationServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorVerificationServiceClient::new(
+                InterceptedService::new(inner, interceptor),
+            )
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Compares a mirror's topics with the source, or with what is last known of it. This is the check
+        /// that `Promote` and `Failover` make. It stops nothing, and also works after a switch.
+        pub async fn verify(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VerifyMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MirrorVerification>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.MirrorVerificationService/Verify",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.MirrorVerificationService", "Verify"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod mirror_verification_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorVerificationServiceServer.
+    #[async_trait]
+    pub trait MirrorVerificationService: std::marker::Send + std::marker::Sync + 'static {
+        /// Compares a mirror's topics with the source, or with what is last known of it. This is the check
+        /// that `Promote` and `Failover` make. It stops nothing, and also works after a switch.
+        async fn verify(
+            &self,
+            request: tonic::Request<super::VerifyMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MirrorVerification>,
+            tonic::Status,
+        >;
+    }
+    /// Complements MirrorService. Any node accepts a request, which needs `see` on the cluster.
+    #[derive(Debug)]
+    pub struct MirrorVerificationServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorVerificationServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>>
+    for MirrorVerificationServiceServer<T>
+    where
+        T: MirrorVerificationService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.MirrorVerificationService/Verify" => {
+                    #[allow(non_camel_case_types)]
+                    struct VerifySvc<T: MirrorVerificationService>(pub Arc<T>);
+                    impl<
+                        T: MirrorVerificationService,
+                    > tonic::server::UnaryService<super::VerifyMirrorRequest>
+                    for VerifySvc<T> {
+                        type Response = super::MirrorVerification;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VerifyMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorVerificationService>::verify(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = VerifySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorVerificationServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.MirrorVerificationService";
+    impl<T> tonic::server::NamedService for MirrorVerificationServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// One header of a record. Keys may repeat; order is kept.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Header {
@@ -2370,7 +2748,8 @@ pub struct CreateMirrorRequest {
     /// The source's name under `mirrors.sources`, which is also the mirror's name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Topic names, or prefixes followed by `*`; at least one.
+    /// Topic names, or prefixes followed by `*`; at least one. A leading `!` excludes them, which needs
+    /// feature level 8.
     #[prost(string, repeated, tag = "2")]
     pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -20192,7 +20571,8 @@ pub mod remote_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Makes every node write, read, list and delete a test object. Needs `admin` on the cluster.
+        /// Makes every node write, read, list and delete a test object, read the other nodes' test
+        /// objects, and scrub its partitions. Needs `admin` on the cluster.
         pub async fn check(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckRemoteRequest>,
@@ -20257,7 +20637,8 @@ pub mod remote_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with RemoteServiceServer.
     #[async_trait]
     pub trait RemoteService: std::marker::Send + std::marker::Sync + 'static {
-        /// Makes every node write, read, list and delete a test object. Needs `admin` on the cluster.
+        /// Makes every node write, read, list and delete a test object, read the other nodes' test
+        /// objects, and scrub its partitions. Needs `admin` on the cluster.
         async fn check(
             &self,
             request: tonic::Request<super::CheckRemoteRequest>,
@@ -20478,6 +20859,472 @@ pub mod remote_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.v1.RemoteService";
     impl<T> tonic::server::NamedService for RemoteServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Requests a test of the store.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoteScrubServiceCheckRequest {}
+/// The result of the test.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RemoteScrubServiceCheckResponse {
+    /// Sorted by node ID.
+    #[prost(message, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<RemoteNodeCheck>,
+    /// What could not be tested, and advice about the bucket.
+    #[prost(message, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<RemoteNodeProblem>,
+}
+/// Requests the results of scrubs.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListScrubsRequest {
+    /// The topics' names, which need `see`. Empty means all topics that the caller may see.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether to scrub first, for at most 8 seconds. It needs `topics`, and `consume` on each.
+    #[prost(bool, tag = "2")]
+    pub scrubs_first: bool,
+}
+/// The results of scrubs.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListScrubsResponse {
+    /// Sorted by topic and partition. A partition whose leader did not report it is absent.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionScrub>,
+}
+/// What a partition's leader last found in the store.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionScrub {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition's index.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The time since the last complete scrub; absent if this leader has made none.
+    #[prost(uint64, optional, tag = "3")]
+    pub age_ms: ::core::option::Option<u64>,
+    /// Why a later scrub failed; empty if none did.
+    #[prost(string, tag = "4")]
+    pub error: ::prost::alloc::string::String,
+    /// The number of damaged objects and manifests.
+    #[prost(uint64, tag = "5")]
+    pub damaged_objects: u64,
+    /// The first 16 damaged ranges, by offset.
+    #[prost(message, repeated, tag = "6")]
+    pub damage: ::prost::alloc::vec::Vec<RemoteDamage>,
+    /// The first offset that the nodes' disks hold. Damage from there on affects no reader.
+    #[prost(int64, tag = "7")]
+    pub local_start_offset: i64,
+}
+/// A damaged manifest, or consecutive objects with the same damage.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoteDamage {
+    /// The first affected offset.
+    #[prost(int64, tag = "1")]
+    pub start_offset: i64,
+    /// The offset after the last affected one.
+    #[prost(int64, tag = "2")]
+    pub end_offset: i64,
+    /// `missing`, `truncated` or `corrupt`.
+    #[prost(string, tag = "3")]
+    pub cause: ::prost::alloc::string::String,
+    /// The key of the first object or of the manifest, below `remote.url`.
+    #[prost(string, tag = "4")]
+    pub key: ::prost::alloc::string::String,
+    /// The number of objects; 1 for a manifest.
+    #[prost(uint64, tag = "5")]
+    pub objects: u64,
+    /// Whether it is the manifest.
+    #[prost(bool, tag = "6")]
+    pub is_manifest: bool,
+}
+/// Generated client implementations.
+pub mod remote_scrub_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Reports whether the store has what was uploaded to it. Any node accepts a request.
+    #[derive(Debug, Clone)]
+    pub struct RemoteScrubServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RemoteScrubServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RemoteScrubServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RemoteScrubServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RemoteScrubServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Like RemoteService.Check, but also returns warnings.
+        pub async fn check(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoteScrubServiceCheckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoteScrubServiceCheckResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteScrubService/Check",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RemoteScrubService", "Check"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the last scrub of each tiered partition.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListScrubsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListScrubsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteScrubService/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RemoteScrubService", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod remote_scrub_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RemoteScrubServiceServer.
+    #[async_trait]
+    pub trait RemoteScrubService: std::marker::Send + std::marker::Sync + 'static {
+        /// Like RemoteService.Check, but also returns warnings.
+        async fn check(
+            &self,
+            request: tonic::Request<super::RemoteScrubServiceCheckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoteScrubServiceCheckResponse>,
+            tonic::Status,
+        >;
+        /// Returns the last scrub of each tiered partition.
+        async fn list(
+            &self,
+            request: tonic::Request<super::ListScrubsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListScrubsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Reports whether the store has what was uploaded to it. Any node accepts a request.
+    #[derive(Debug)]
+    pub struct RemoteScrubServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RemoteScrubServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RemoteScrubServiceServer<T>
+    where
+        T: RemoteScrubService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.RemoteScrubService/Check" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckSvc<T: RemoteScrubService>(pub Arc<T>);
+                    impl<
+                        T: RemoteScrubService,
+                    > tonic::server::UnaryService<super::RemoteScrubServiceCheckRequest>
+                    for CheckSvc<T> {
+                        type Response = super::RemoteScrubServiceCheckResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::RemoteScrubServiceCheckRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteScrubService>::check(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.RemoteScrubService/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: RemoteScrubService>(pub Arc<T>);
+                    impl<
+                        T: RemoteScrubService,
+                    > tonic::server::UnaryService<super::ListScrubsRequest>
+                    for ListSvc<T> {
+                        type Response = super::ListScrubsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListScrubsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteScrubService>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RemoteScrubServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.RemoteScrubService";
+    impl<T> tonic::server::NamedService for RemoteScrubServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -21673,6 +22520,34 @@ pub struct CheckCapacityResponse {
     #[prost(string, repeated, tag = "1")]
     pub exceeded_limits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// Selects the topics of a backup.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckVisibilityRequest {
+    /// Names, or prefixes that end with `*`. Empty for all topics.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// What a missing permission or a deny rule can omit from the caller's responses.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckVisibilityResponse {
+    /// Selected topics.
+    #[prost(bool, tag = "1")]
+    pub hides_topics: bool,
+    /// The settings of selected topics.
+    #[prost(bool, tag = "2")]
+    pub hides_topic_settings: bool,
+    /// Groups, with their offsets and settings.
+    #[prost(bool, tag = "3")]
+    pub hides_groups: bool,
+    /// Queues.
+    #[prost(bool, tag = "4")]
+    pub hides_queues: bool,
+    /// Subjects of the schema registry.
+    #[prost(bool, tag = "5")]
+    pub hides_subjects: bool,
+}
 /// Generated client implementations.
 pub mod backup_service_client {
     #![allow(
@@ -21873,6 +22748,34 @@ pub mod backup_service_client {
                 .insert(GrpcMethod::new("highwater.v1.BackupService", "CheckCapacity"));
             self.inner.unary(req, path, codec).await
         }
+        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
+        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
+        pub async fn check_visibility(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckVisibilityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckVisibilityResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupService/CheckVisibility",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.BackupService", "CheckVisibility"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -21922,6 +22825,15 @@ pub mod backup_service_server {
             request: tonic::Request<super::CheckCapacityRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CheckCapacityResponse>,
+            tonic::Status,
+        >;
+        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
+        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
+        async fn check_visibility(
+            &self,
+            request: tonic::Request<super::CheckVisibilityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckVisibilityResponse>,
             tonic::Status,
         >;
     }
@@ -22170,6 +23082,52 @@ pub mod backup_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckCapacitySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BackupService/CheckVisibility" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckVisibilitySvc<T: BackupService>(pub Arc<T>);
+                    impl<
+                        T: BackupService,
+                    > tonic::server::UnaryService<super::CheckVisibilityRequest>
+                    for CheckVisibilitySvc<T> {
+                        type Response = super::CheckVisibilityResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckVisibilityRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupService>::check_visibility(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckVisibilitySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -24072,6 +25030,868 @@ pub mod filtered_consumer_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.v1.FilteredConsumerService";
     impl<T> tonic::server::NamedService for FilteredConsumerServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Lists the surviving copies of a Raft group, or recovers it.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveryServiceRecoverRequest {
+    /// The group, and the node to recover from.
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<RecoverRequest>,
+    /// A listing reports the plans that follow from this choice.
+    #[prost(enumeration = "UploadsChoice", tag = "2")]
+    pub uploads: i32,
+}
+/// The copies that existed before any recovery.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoveryServiceRecoverResponse {
+    /// The copies on nodes.
+    #[prost(message, optional, tag = "1")]
+    pub replicas: ::core::option::Option<RecoverResponse>,
+    /// Absent if the partition has no manifest in the store, or `store_error` is set.
+    #[prost(message, optional, tag = "2")]
+    pub uploaded: ::core::option::Option<UploadedCopy>,
+    /// Why the store's contents are unknown; empty if they are known, or the topic is not tiered.
+    #[prost(string, tag = "3")]
+    pub store_error: ::prost::alloc::string::String,
+    /// For a partition: one for each node with a readable copy.
+    #[prost(message, repeated, tag = "4")]
+    pub plans: ::prost::alloc::vec::Vec<RecoveryPlan>,
+    /// For a listing of the metadata's copies: what the responding node's metadata lacks.
+    #[prost(message, repeated, tag = "5")]
+    pub unknown_uploads: ::prost::alloc::vec::Vec<UnknownUploads>,
+}
+/// A partition's newest history in the object store.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadedCopy {
+    /// The first offset.
+    #[prost(int64, tag = "1")]
+    pub start_offset: i64,
+    /// The offset after the last uploaded record.
+    #[prost(int64, tag = "2")]
+    pub end_offset: i64,
+    /// The size of its objects.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// The leader epoch of the last record.
+    #[prost(uint64, tag = "4")]
+    pub leader_epoch: u64,
+}
+/// What a recovery from one node does.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveryPlan {
+    /// The node.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The offset of the first new record.
+    #[prost(int64, tag = "2")]
+    pub end_offset: i64,
+    /// Whether the partition continues from the store instead of the node's copy.
+    #[prost(bool, tag = "3")]
+    pub continues_uploads: bool,
+    /// Describes what is given up or damaged.
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why the recovery fails with this request's choice; empty if it can proceed.
+    #[prost(string, tag = "5")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+/// Partitions that have objects in the store, but are not in the metadata.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnknownUploads {
+    /// The topic's ID.
+    #[prost(string, tag = "1")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// Its name; empty if no manifest can be read.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partitions.
+    #[prost(uint32, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+}
+/// What a recovery does if it cannot keep both the chosen replica's events and all uploaded ones.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UploadsChoice {
+    /// It fails.
+    Unspecified = 0,
+    /// It gives up the uploads that cannot be read, or that conflict with the replica.
+    Abandon = 1,
+    /// It continues from the uploads that can be read, and sets a conflicting replica aside.
+    Prefer = 2,
+}
+impl UploadsChoice {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "UPLOADS_CHOICE_UNSPECIFIED",
+            Self::Abandon => "UPLOADS_CHOICE_ABANDON",
+            Self::Prefer => "UPLOADS_CHOICE_PREFER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UPLOADS_CHOICE_UNSPECIFIED" => Some(Self::Unspecified),
+            "UPLOADS_CHOICE_ABANDON" => Some(Self::Abandon),
+            "UPLOADS_CHOICE_PREFER" => Some(Self::Prefer),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod recovery_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Complements ClusterService.Recover. Any node accepts a call.
+    #[derive(Debug, Clone)]
+    pub struct RecoveryServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RecoveryServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RecoveryServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RecoveryServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RecoveryServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Does what ClusterService.Recover does, but also describes the uploaded events, and can give
+        /// them up. Needs `admin` on the cluster.
+        pub async fn recover(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecoveryServiceRecoverRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecoveryServiceRecoverResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RecoveryService/Recover",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RecoveryService", "Recover"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod recovery_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RecoveryServiceServer.
+    #[async_trait]
+    pub trait RecoveryService: std::marker::Send + std::marker::Sync + 'static {
+        /// Does what ClusterService.Recover does, but also describes the uploaded events, and can give
+        /// them up. Needs `admin` on the cluster.
+        async fn recover(
+            &self,
+            request: tonic::Request<super::RecoveryServiceRecoverRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecoveryServiceRecoverResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Complements ClusterService.Recover. Any node accepts a call.
+    #[derive(Debug)]
+    pub struct RecoveryServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RecoveryServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RecoveryServiceServer<T>
+    where
+        T: RecoveryService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.RecoveryService/Recover" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecoverSvc<T: RecoveryService>(pub Arc<T>);
+                    impl<
+                        T: RecoveryService,
+                    > tonic::server::UnaryService<super::RecoveryServiceRecoverRequest>
+                    for RecoverSvc<T> {
+                        type Response = super::RecoveryServiceRecoverResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecoveryServiceRecoverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RecoveryService>::recover(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecoverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RecoveryServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.RecoveryService";
+    impl<T> tonic::server::NamedService for RecoveryServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Requests the effect of a take-over.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanRemoteTakeOverRequest {}
+/// The effect of a take-over.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanRemoteTakeOverResponse {
+    /// The store's URL.
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    /// Whether this cluster is the owner already, so that nothing would change.
+    #[prost(bool, tag = "2")]
+    pub is_owner: bool,
+    /// The topics with objects that this cluster does not use, and would delete.
+    #[prost(message, repeated, tag = "3")]
+    pub unused: ::prost::alloc::vec::Vec<UnusedRemoteObjects>,
+    /// The partitions that could not be counted.
+    #[prost(uint32, tag = "4")]
+    pub unknown_partitions: u32,
+    /// How long the objects would stay.
+    #[prost(uint64, tag = "5")]
+    pub delete_after_ms: u64,
+}
+/// The objects of one topic that this cluster does not use.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnusedRemoteObjects {
+    /// The topic's name; empty if it is deleted and has no manifest.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's ID.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// A lower bound of the offsets that the newest manifests list, and this cluster does not.
+    #[prost(uint64, tag = "3")]
+    pub events: u64,
+    /// The size of the objects.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+}
+/// Requests a take-over.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TakeOverRemoteRequest {}
+/// The result of a take-over.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TakeOverRemoteResponse {
+    /// Whether this cluster was the owner already.
+    #[prost(bool, tag = "1")]
+    pub was_owner: bool,
+}
+/// Generated client implementations.
+pub mod remote_owner_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// A cluster and the copies of its data directories share their keys in the store, and only one of
+    /// them owns those. Any node accepts a request. Both methods need `admin` on the cluster, and feature
+    /// level 8.
+    #[derive(Debug, Clone)]
+    pub struct RemoteOwnerServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RemoteOwnerServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RemoteOwnerServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RemoteOwnerServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RemoteOwnerServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Counts what TakeOver would delete. It changes nothing.
+        pub async fn plan_take_over(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlanRemoteTakeOverRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PlanRemoteTakeOverResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteOwnerService/PlanTakeOver",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.RemoteOwnerService", "PlanTakeOver"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes this cluster the owner, which stops the former one. It can be repeated.
+        pub async fn take_over(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TakeOverRemoteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TakeOverRemoteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteOwnerService/TakeOver",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RemoteOwnerService", "TakeOver"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod remote_owner_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RemoteOwnerServiceServer.
+    #[async_trait]
+    pub trait RemoteOwnerService: std::marker::Send + std::marker::Sync + 'static {
+        /// Counts what TakeOver would delete. It changes nothing.
+        async fn plan_take_over(
+            &self,
+            request: tonic::Request<super::PlanRemoteTakeOverRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PlanRemoteTakeOverResponse>,
+            tonic::Status,
+        >;
+        /// Makes this cluster the owner, which stops the former one. It can be repeated.
+        async fn take_over(
+            &self,
+            request: tonic::Request<super::TakeOverRemoteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TakeOverRemoteResponse>,
+            tonic::Status,
+        >;
+    }
+    /// A cluster and the copies of its data directories share their keys in the store, and only one of
+    /// them owns those. Any node accepts a request. Both methods need `admin` on the cluster, and feature
+    /// level 8.
+    #[derive(Debug)]
+    pub struct RemoteOwnerServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RemoteOwnerServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RemoteOwnerServiceServer<T>
+    where
+        T: RemoteOwnerService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.RemoteOwnerService/PlanTakeOver" => {
+                    #[allow(non_camel_case_types)]
+                    struct PlanTakeOverSvc<T: RemoteOwnerService>(pub Arc<T>);
+                    impl<
+                        T: RemoteOwnerService,
+                    > tonic::server::UnaryService<super::PlanRemoteTakeOverRequest>
+                    for PlanTakeOverSvc<T> {
+                        type Response = super::PlanRemoteTakeOverResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PlanRemoteTakeOverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteOwnerService>::plan_take_over(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PlanTakeOverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.RemoteOwnerService/TakeOver" => {
+                    #[allow(non_camel_case_types)]
+                    struct TakeOverSvc<T: RemoteOwnerService>(pub Arc<T>);
+                    impl<
+                        T: RemoteOwnerService,
+                    > tonic::server::UnaryService<super::TakeOverRemoteRequest>
+                    for TakeOverSvc<T> {
+                        type Response = super::TakeOverRemoteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TakeOverRemoteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteOwnerService>::take_over(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TakeOverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RemoteOwnerServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.RemoteOwnerService";
+    impl<T> tonic::server::NamedService for RemoteOwnerServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -39,6 +39,56 @@ pub struct Mirror {
     pub topics: Vec<MirroredTopic>,
     /// Everything that is not being copied.
     pub problems: Vec<MirrorProblem>,
+    /// What the selected topics lack. Only in the output of a promotion or a failover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verification: Option<MirrorVerification>,
+}
+
+/// How a mirror's selected topics differ from the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct MirrorVerification {
+    /// The mirror's name.
+    pub name: String,
+    /// `incomplete` if something is missing, `unknown` if it may be, or else `complete`.
+    pub result: &'static str,
+    /// Whether no finding is blocking.
+    pub can_promote: bool,
+    /// Whether the source has just been read. Otherwise counts are lower bounds.
+    #[serde(rename = "current")]
+    pub is_current: bool,
+    /// When the source was last read, as a Unix time.
+    pub compared_ms: Option<i64>,
+    /// The topics have everything that the source committed before this Unix time, apart from the
+    /// findings.
+    pub recovery_point_ms: Option<i64>,
+    /// At most 500, the most important first.
+    pub findings: Vec<MirrorFinding>,
+}
+
+/// One difference from the source, or something that could not be checked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct MirrorFinding {
+    /// What it reports, such as `topic_not_copied`. Later versions may add kinds.
+    pub kind: String,
+    /// `missing` if the source has something that this cluster lacks, `unknown` if it may, or `note`.
+    pub severity: String,
+    /// Whether it prevents a promotion.
+    #[serde(rename = "blocking")]
+    pub is_blocking: bool,
+    /// `source`, `topic`, `setting`, `group`, `queue` or `schema`.
+    pub resource: String,
+    /// The resource's name. For a setting it is the topic's name, and for the source it is empty.
+    pub name: String,
+    /// The topics that it concerns. Empty means any.
+    pub topics: Vec<String>,
+    /// The number of offsets, dead letters or schedules, if there is one and it is known.
+    pub count: Option<u64>,
+    /// A description for people.
+    pub text: String,
 }
 
 /// One topic of a mirror.
@@ -128,6 +178,32 @@ impl From<v1::Mirror> for Mirror {
             remaining_ms: wire.remaining_ms,
             topics: wire.topics.into_iter().map(topic).collect(),
             problems: wire.problems.into_iter().map(problem).collect(),
+            verification: None,
+        }
+    }
+}
+
+#[doc(hidden)]
+impl From<v1::MirrorVerification> for MirrorVerification {
+    fn from(wire: v1::MirrorVerification) -> Self {
+        let finding = |wire: v1::MirrorFinding| MirrorFinding {
+            kind: wire.kind,
+            severity: wire.severity,
+            is_blocking: wire.is_blocking,
+            resource: wire.resource,
+            name: wire.name,
+            topics: wire.topics,
+            count: wire.count,
+            text: wire.text,
+        };
+        Self {
+            result: wire.result_name(),
+            name: wire.name,
+            can_promote: wire.can_promote,
+            is_current: wire.is_current,
+            compared_ms: wire.compared_ms,
+            recovery_point_ms: wire.recovery_point_ms,
+            findings: wire.findings.into_iter().map(finding).collect(),
         }
     }
 }

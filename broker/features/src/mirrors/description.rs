@@ -1,10 +1,11 @@
 //! Merges the metadata, the controller's status and the leaders' reports into a mirror's description.
 
 use highwater_proto::internal::{MirrorControllerStatus, MirrorPartitionReport};
-use highwater_proto::v1::{self, MirrorProblem, MirroredTopicState};
+use highwater_proto::v1::{self, MirroredTopicState};
 
-use super::problems::{SOURCE, TOPIC, blocking, general, notice, prioritize};
-use super::target::{LocalMirror, LocalTopic, Reports};
+use super::findings::{Kind, prioritize, to_problem};
+use super::target::{LocalTopic, Reports};
+use super::verification::{Check, Evidence};
 use crate::cluster::MirrorState;
 
 /// Returns a partition's lag, given the watermark that the controller read. It is known only while
@@ -18,28 +19,35 @@ pub fn age_ms(recovery_point_ms: i64, now_ms: i64) -> u64 {
     u64::try_from(now_ms - recovery_point_ms).unwrap_or(0)
 }
 
-/// `status` is `None` if the metadata leader did not respond.
-pub fn describe(
-    local: &LocalMirror,
-    status: Option<MirrorControllerStatus>,
-    reports: &Reports,
-    now_ms: i64,
-) -> v1::Mirror {
-    let mirror = &local.mirror;
-    let mut status = status.unwrap_or_else(|| {
-        let text = "the metadata leader did not report the mirror's progress".to_owned();
-        MirrorControllerStatus { problems: vec![general(text, true)], ..Default::default() }
+/// Describes a mirror, with the findings of its verification as its problems.
+pub fn describe(evidence: &Evidence<'_>) -> v1::Mirror {
+    describe_with(evidence, Check::new(evidence, None).findings())
+}
+
+/// Describes a mirror that has just been created, whose partitions are still electing leaders.
+pub fn describe_new(evidence: &Evidence<'_>) -> v1::Mirror {
+    let mut findings = Check::new(evidence, None).findings();
+    findings.retain(|finding| Kind::of(finding) != Kind::LeaderUnavailable);
+    describe_with(evidence, findings)
+}
+
+/// Returns a verification's findings as a description lists them.
+pub fn problems(verification: v1::MirrorVerification) -> Vec<v1::MirrorProblem> {
+    verification.findings.iter().filter_map(to_problem).collect()
+}
+
+fn describe_with(evidence: &Evidence<'_>, mut findings: Vec<v1::MirrorFinding>) -> v1::Mirror {
+    let (Evidence { local, status, reports, now_ms, .. }, unknown) =
+        (*evidence, Default::default());
+    let (mirror, status) = (&local.mirror, status.unwrap_or(&unknown));
+    let recovery_point_ms = evidence.recovery_point_ms();
+    // Without a recovery point, the mirror's state already shows that every topic is catching up.
+    findings.retain(|finding| match Kind::of(finding) {
+        Kind::CopyIncomplete => recovery_point_ms.is_some(),
+        _ => to_problem(finding).is_some(),
     });
-    let mut problems = std::mem::take(&mut status.problems);
-    // An error of the whole source would otherwise be repeated for every topic.
-    let is_interrupted = problems.iter().any(|it| it.is_blocking && it.resource == SOURCE);
-    for topic in local.topics.values() {
-        problems.extend(failure(topic));
-        problems.extend(missing_report(topic, reports));
-        if topic.mirrored.state == MirrorState::Mirroring && !is_interrupted {
-            problems.extend(copy_problem(topic, reports));
-        }
-    }
+    prioritize(&mut findings);
+    let mut problems: Vec<_> = findings.iter().filter_map(to_problem).collect();
     // A silent source causes an error only after a timeout.
     let mut partitions =
         local.topics_in(MirrorState::Mirroring).into_iter().flat_map(|it| it.partitions());
@@ -48,12 +56,10 @@ pub fn describe(
         && partitions
             .any(|(_, it)| reports.get(&it).is_some_and(|it| it.source_end_offset.is_none()))
     {
-        problems.push(general("the lag is unknown until the source responds".to_owned(), false));
+        let finding = Kind::Note.general("the lag is unknown until the source responds");
+        problems.extend(to_problem(&finding));
     }
-    prioritize(&mut problems);
-    // Once the mirror has stopped, the stored recovery point is final.
-    let recovery_point_ms =
-        status.recovery_point_ms.filter(|_| mirror.is_discovering).max(mirror.recovery_point_ms);
+    problems.sort_by_key(|problem| !problem.is_blocking);
     let mut described = v1::Mirror {
         name: mirror.name.clone(),
         patterns: mirror.patterns.as_slice().to_vec(),
@@ -63,7 +69,7 @@ pub fn describe(
         recovery_point_ms,
         recovery_point_age_ms: recovery_point_ms.map(|it| age_ms(it, now_ms)),
         remaining_ms: None,
-        topics: local.topics.values().map(|it| describe_topic(it, &status, reports)).collect(),
+        topics: local.topics.values().map(|it| describe_topic(it, status, reports)).collect(),
         problems,
     };
     described.remaining_ms = described.lag().and_then(|lag| match lag {
@@ -114,61 +120,14 @@ fn describe_topic(
     total
 }
 
-fn failure(topic: &LocalTopic) -> Option<MirrorProblem> {
-    let (name, why) = (&topic.view.name, &topic.mirrored.failure);
-    match topic.mirrored.state {
-        MirrorState::Failed => Some(blocking(TOPIC, name, format!("has failed: {why}"))),
-        _ if why.is_empty() => None,
-        _ => Some(notice(
-            TOPIC,
-            name,
-            format!("had failed, and may end before the recovery point: {why}"),
-        )),
-    }
-}
-
-fn missing_report(topic: &LocalTopic, reports: &Reports) -> Option<MirrorProblem> {
-    let (index, _) =
-        topic.partitions().find(|(_, raft_group)| !reports.contains_key(raft_group))?;
-    let text = format!("has incomplete counts: the leader of partition {index} did not respond");
-    Some(notice(TOPIC, &topic.view.name, text))
-}
-
-fn copy_problem(topic: &LocalTopic, reports: &Reports) -> Option<MirrorProblem> {
-    topic.partitions().find_map(|(index, raft_group)| {
-        let report = reports.get(&raft_group)?;
-        let why = report.failure.as_ref().or(report.problem.as_ref())?;
-        Some(blocking(
-            TOPIC,
-            &topic.view.name,
-            format!("is not being copied in partition {index}: {why}"),
-        ))
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
-    use std::sync::Arc;
-
     use super::*;
-    use crate::cluster::{MirroredTopic, PartitionView, TopicView};
+    use crate::mirrors::verification::tests::mirror_of;
 
     /// Describes a topic of two partitions, each with 10 of the source's 40 offsets.
     fn described(responding: &[u64]) -> v1::Mirror {
-        let (name, id) = ("orders".to_owned(), String::new());
-        let mirrored = Arc::new(MirroredTopic {
-            name: name.clone(),
-            topic_id: id.clone(),
-            mirror: String::new(),
-            source_id: Default::default(),
-            state: MirrorState::Mirroring,
-            failure: String::new(),
-        });
-        let partitions = [1, 2].map(|group| PartitionView { group, ..Default::default() }).into();
-        let view = TopicView { name: name.clone(), id, partitions, config: BTreeMap::new() };
-        let topic = LocalTopic { mirrored, view: Arc::new(view), queues: BTreeSet::new() };
-        let local = LocalMirror { mirror: Arc::default(), topics: [(name, topic)].into() };
+        let local = mirror_of(&[("orders", &[1, 2])]);
         let status = MirrorControllerStatus {
             source_end_offsets: [(1, 40), (2, 40)].into(),
             catch_up_per_minute: 120,
@@ -180,7 +139,14 @@ mod tests {
             ..Default::default()
         };
         let reports = responding.iter().map(|group| (*group, report.clone())).collect();
-        describe(&local, Some(status), &reports, 0)
+        let evidence = Evidence {
+            local: &local,
+            status: Some(&status),
+            reports: &reports,
+            ticket: None,
+            now_ms: 0,
+        };
+        describe(&evidence)
     }
 
     #[test]

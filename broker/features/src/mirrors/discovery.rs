@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::v1::MirrorProblem;
+use highwater_proto::v1::MirrorFinding;
 
-use super::problems::{Interruption, SETTING, TOPIC, blocking, general, notice};
-use super::settings::{Translation, difference, translate};
+use super::findings::{Interruption, Kind, SETTING, TOPIC, blocking_if};
+use super::settings::{Translation, difference, remove_compaction, translate};
 use super::source::{SourceCluster, SourceErrorKind, SourceResult, SourceTopic};
 use super::target::{LocalMirror, LocalTopic, MetadataChange, Settings, Target};
 use crate::cluster::{MirrorState, TopicPatterns, check_topic_name};
+
+/// A topic setting that every Highwater version with schedules reports, and Kafka does not.
+const HIGHWATER_KEY: &str = "schema.validation";
 
 type SourceTopics = BTreeMap<String, SourceResult<SourceTopic>>;
 
@@ -20,7 +23,9 @@ type SourceTopics = BTreeMap<String, SourceResult<SourceTopic>>;
 pub(super) struct Discovered {
     /// The source's topics that have a copy, and still have the ID that the copy was made from.
     pub(super) verified: BTreeMap<String, SourceTopic>,
-    pub(super) problems: Vec<MirrorProblem>,
+    pub(super) findings: Vec<MirrorFinding>,
+    /// Whether the source has a topic setting that only Highwater has.
+    pub(super) is_highwater: bool,
 }
 
 #[derive(Debug)]
@@ -49,7 +54,8 @@ impl Discovery {
         let local = target.local();
         let topics = read_topics(source, &local).await?;
         let mut found =
-            Discovered { problems: unmatched_patterns(&local, &topics), ..Discovered::default() };
+            Discovered { findings: unmatched_patterns(&local, &topics), ..Discovered::default() };
+        found.findings.extend(omitted_internal_topics(&local, &topics));
         let (mut to_configure, mut originals) = (Vec::new(), Vec::new());
         for (name, topic) in topics {
             let Some(copy) = local.topics.get(&name) else {
@@ -71,11 +77,18 @@ impl Discovery {
                     }
                     continue;
                 }
+                Ok(_) if copy.is_switched() => {
+                    let predicate = "was created again at the source, and its events there are \
+                                     not copied; a producer may still use the source";
+                    found.findings.push(Kind::TopicRecreated.about(TOPIC, &name, predicate));
+                    continue;
+                }
                 _ if !is_mirroring => continue,
                 Ok(_) => "re-created",
                 Err(error) if error.kind == SourceErrorKind::UnknownTopic => "deleted",
                 Err(error) => {
-                    found.problems.push(blocking(TOPIC, &name, format!("cannot be read: {error}")));
+                    let predicate = format!("cannot be read: {error}");
+                    found.findings.push(Kind::TopicUnreadable.about(TOPIC, &name, predicate));
                     continue;
                 }
             };
@@ -83,7 +96,7 @@ impl Discovery {
             self.missing_since.insert(copy.view.id.clone(), since);
             if now < since + self.grace {
                 let predicate = format!("appears to have been {fate} at the source");
-                found.problems.push(blocking(TOPIC, &name, predicate));
+                found.findings.push(Kind::TopicUnreadable.about(TOPIC, &name, predicate));
             } else {
                 let (topic, why) =
                     (Arc::clone(&copy.mirrored), format!("it was {fate} at the source"));
@@ -105,7 +118,7 @@ impl Discovered {
         name: &str,
         topic: SourceResult<SourceTopic>,
     ) -> Option<SourceTopic> {
-        if !local.mirror.patterns.matches(name) {
+        if !local.mirror.patterns.adds(name) {
             return None;
         }
         let why = match (topic, check_topic_name(name)) {
@@ -119,7 +132,11 @@ impl Discovered {
             (Ok(topic), _) if topic.leaders.is_empty() => "it has no partitions".to_owned(),
             (Ok(topic), _) => return Some(topic),
         };
-        self.problems.push(blocking(TOPIC, name, format!("is not copied: {why}")));
+        self.findings.push(Kind::TopicNotCopied.about(
+            TOPIC,
+            name,
+            format!("is not copied: {why}"),
+        ));
         None
     }
 
@@ -135,12 +152,13 @@ impl Discovered {
         }
         let (name, partitions) = (&copy.view.name, partition_count(original));
         let predicate = format!("lacks some of the source's {partitions} partitions");
+        let finding = Kind::TopicNotCopied.about(TOPIC, name, predicate);
         if copy.mirrored.state != MirrorState::Mirroring {
-            self.problems.push(notice(TOPIC, name, predicate));
+            self.findings.push(blocking_if(false, finding));
             return Ok(false);
         }
         let change = MetadataChange::GrowTopic { topic: Arc::clone(&copy.mirrored), partitions };
-        self.apply(target, change, blocking(TOPIC, name, predicate)).await
+        self.apply(target, change, finding).await
     }
 
     /// Creates the named topics, or updates their settings.
@@ -156,24 +174,34 @@ impl Discovered {
         debug_assert_eq!([originals.len(), configs.len()], [names.len(); 2]);
         let mut changes = Vec::new();
         for ((name, original), config) in names.into_iter().zip(originals).zip(configs) {
+            self.is_highwater |= config.iter().flatten().any(|it| it.name == HIGHWATER_KEY);
             let translation = config.map_err(|error| error.message).and_then(|it| translate(&it));
             let copy = local.topics.get(&name);
-            let problem = match copy {
-                Some(_) => blocking(SETTING, &name, "does not follow the source's settings"),
-                None => blocking(TOPIC, &name, "is not copied"),
+            let finding = match copy {
+                Some(_) => Kind::SettingNotCopied.about(
+                    SETTING,
+                    &name,
+                    "does not follow the source's settings",
+                ),
+                None => Kind::TopicNotCopied.about(TOPIC, &name, "is not copied"),
             };
             match translation {
-                Ok(Translation { settings, unsupported }) => {
+                Ok(Translation { mut settings, unsupported }) => {
+                    if copy.is_some_and(|it| it.was_tiered) && remove_compaction(&mut settings) {
+                        let predicate = "is compacted at the source, but keeps superseded events \
+                                         here, because it is tiered";
+                        self.findings.push(Kind::SettingDiffers.about(SETTING, &name, predicate));
+                    }
                     if !unsupported.is_empty() {
                         let list = unsupported.join(", ");
                         let predicate = format!("has settings that are not supported here: {list}");
-                        self.problems.push(notice(SETTING, &name, predicate));
+                        self.findings.push(Kind::SettingDiffers.about(SETTING, &name, predicate));
                     }
                     if let Some(change) = settings_change(&name, copy, &original, settings) {
-                        changes.push((name, original, change, problem));
+                        changes.push((name, original, change, finding));
                     }
                 }
-                Err(why) => self.report(problem, &why),
+                Err(why) => self.report(finding, &why),
             }
         }
         if changes.is_empty() {
@@ -182,10 +210,10 @@ impl Discovered {
         // Settings are read by name, and those of a re-created topic could compact the copy.
         let names: Vec<String> = changes.iter().map(|it| it.0.clone()).collect();
         let current = source.metadata(Some(&names)).await?.topics;
-        for (name, original, change, problem) in changes {
+        for (name, original, change, finding) in changes {
             if !matches!(current.get(&name), Some(Ok(topic)) if topic.id == original.id) {
-                self.report(problem, "it is changing at the source");
-            } else if self.apply(target, change, problem).await?
+                self.report(finding, "it is changing at the source");
+            } else if self.apply(target, change, finding).await?
                 && !local.topics.contains_key(&name)
             {
                 self.verified.insert(name, original);
@@ -194,25 +222,26 @@ impl Discovered {
         Ok(())
     }
 
-    /// Returns whether the change was made. If it is rejected, reports `problem` with the reason.
+    /// Returns whether the change was made. If it is rejected, reports `finding` with the reason.
     async fn apply(
         &mut self,
         target: &dyn Target,
         change: MetadataChange,
-        problem: MirrorProblem,
+        finding: MirrorFinding,
     ) -> Result<bool, Interruption> {
         match target.change(change).await {
             Ok(()) => Ok(true),
             Err(error) if error.is_transient => Err(error.into()),
             Err(error) => {
-                self.report(problem, &error.message);
+                self.report(finding, &error.message);
                 Ok(false)
             }
         }
     }
 
-    fn report(&mut self, problem: MirrorProblem, why: &str) {
-        self.problems.push(MirrorProblem { text: format!("{}: {why}", problem.text), ..problem });
+    fn report(&mut self, mut finding: MirrorFinding, why: &str) {
+        finding.text = format!("{}: {why}", finding.text);
+        self.findings.push(finding);
     }
 }
 
@@ -223,7 +252,7 @@ async fn read_topics(
     let mut topics = source.metadata(None).await?.topics;
     let mut names: Vec<String> = local.topics.keys().cloned().collect();
     if local.mirror.is_discovering {
-        let patterns = local.mirror.patterns.as_slice().iter();
+        let patterns = local.mirror.patterns.inclusions();
         let exact = patterns.filter(|it| !it.ends_with('*') && !local.topics.contains_key(*it));
         names.extend(exact.cloned());
     }
@@ -236,7 +265,7 @@ async fn read_topics(
     Ok(topics)
 }
 
-fn unmatched_patterns(local: &LocalMirror, topics: &SourceTopics) -> Vec<MirrorProblem> {
+fn unmatched_patterns(local: &LocalMirror, topics: &SourceTopics) -> Vec<MirrorFinding> {
     let is_unmatched = |pattern: &&String| {
         let matcher = TopicPatterns::new(vec![(*pattern).clone()]).unwrap_or_default();
         let mut candidates = topics.range(pattern.trim_end_matches('*').to_owned()..);
@@ -244,9 +273,26 @@ fn unmatched_patterns(local: &LocalMirror, topics: &SourceTopics) -> Vec<MirrorP
             && !local.topics.contains_key(*pattern)
             && !candidates.any(|(name, topic)| topic.is_ok() && matcher.matches(name))
     };
-    let unmatched = local.mirror.patterns.as_slice().iter().filter(is_unmatched);
+    let unmatched = local.mirror.patterns.inclusions().filter(is_unmatched);
     let text = |pattern| format!("'{pattern}' matches no topic that the source's user may see");
-    unmatched.map(|pattern| general(text(pattern), false)).collect()
+    unmatched.map(|pattern| Kind::Note.general(text(pattern))).collect()
+}
+
+/// Names the topics that are left out only because they look internal, in case one is not.
+fn omitted_internal_topics(local: &LocalMirror, topics: &SourceTopics) -> Option<MirrorFinding> {
+    const NAMES_MAX: usize = 5;
+    let patterns = &local.mirror.patterns;
+    let mut omitted = topics.iter().filter(|(name, topic)| {
+        topic.as_ref().is_ok_and(|topic| !topic.is_internal)
+            && patterns.matches(name)
+            && !patterns.adds(name)
+            && !local.topics.contains_key(*name)
+    });
+    let names: Vec<&str> =
+        omitted.by_ref().take(NAMES_MAX).map(|(name, _)| name.as_str()).collect();
+    let (list, more) = (names.join(", "), if omitted.next().is_some() { " and more" } else { "" });
+    let text = format!("internal topics are not copied unless a pattern names them: {list}{more}");
+    (local.mirror.is_discovering && !names.is_empty()).then(|| Kind::Note.general(text))
 }
 
 fn settings_change(

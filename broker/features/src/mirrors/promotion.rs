@@ -1,22 +1,29 @@
 //! Decides whether topics can stop without loss (M4).
 //!
-//! A promotion reads the source's watermarks, completes a fresh round, and reads them again. It
-//! cannot fence the source, so unchanged watermarks are its evidence that producers have stopped.
+//! A promotion reads the source's watermarks, completes a fresh round, reads them again, and then
+//! verifies the topics. It cannot fence the source, so unchanged watermarks are its evidence that
+//! producers have stopped.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_proto::v1::MirrorProblem;
+use highwater_proto::internal::mirror_partition_call::Change;
+use highwater_proto::v1::MirrorFinding;
 
 use super::controller::Controller;
-use super::problems::{Interruption, SETTING, TOPIC};
+use super::findings::{Interruption, Kind};
 use super::round::{Watermarks, open_transaction, read_bounds};
 use super::source::{LogBound, SourceErrorKind};
 use super::target::{LocalMirror, LocalTopic};
+use super::verification::{Check, Evidence, quiet_at_ms, refusal};
 use crate::cluster::{MirrorState, MirrorStop, TopicPatterns};
+
+/// The interval between reads of the watermarks while a promotion watches for a slow producer.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of one step.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a promotion has one verdict at a time")]
 pub enum Verdict {
     /// The next step is due after this time.
     Continue(Duration),
@@ -33,15 +40,34 @@ pub struct Promotion {
     /// `None` selects the whole mirror.
     patterns: Option<TopicPatterns>,
     quiet_period: Duration,
-    /// The watermarks before the final round, and when they were read.
-    baseline: Option<(Watermarks, Duration)>,
-    is_copied: bool,
+    /// The monotonic time after which it no longer waits for a slow producer.
+    watch_deadline: Duration,
+    baseline: Option<Baseline>,
+}
+
+/// The watermarks that must not change, and the progress since they were read.
+#[derive(Debug)]
+struct Baseline {
+    watermarks: Watermarks,
+    /// When the final round may begin.
+    round_at: Duration,
+    /// When the topics may stop.
+    quiet_at: Duration,
+    /// The number and the start of the final round, once it is complete.
+    round: Option<(u64, i64)>,
 }
 
 impl Promotion {
     /// The selected topics must receive no record for at least `quiet_period`.
     pub fn new(patterns: Option<TopicPatterns>, quiet_period: Duration) -> Self {
-        Self { patterns, quiet_period, baseline: None, is_copied: false }
+        Self { patterns, quiet_period, watch_deadline: Duration::ZERO, baseline: None }
+    }
+
+    /// Extends the quiet period for topics whose producers pause for longer, at most until the
+    /// monotonic time `deadline`. If that is too short, the verification reports it.
+    #[must_use]
+    pub fn watching_until(self, deadline: Duration) -> Self {
+        Self { watch_deadline: deadline, ..self }
     }
 
     /// Nothing else may use `controller` between the steps of one promotion.
@@ -58,56 +84,55 @@ impl Promotion {
     }
 
     async fn try_step(&mut self, controller: &mut Controller) -> Result<Verdict, Interruption> {
-        let (local, began_at) = (controller.target.local(), controller.clock.monotonic());
-        debug_assert!(self.baseline.is_some() || !self.is_copied, "M4: the baseline comes first");
-        if let Some(verdict) = self.failure(&local) {
-            return Ok(verdict);
-        }
-        if self.baseline.is_some() && !self.is_copied {
-            let topics = self.selected(&local, MirrorState::Mirroring);
-            let names: BTreeSet<String> = topics.iter().map(|it| it.view.name.clone()).collect();
-            controller.ensure_round(&names).await?;
-        }
+        let began_at = controller.clock.monotonic();
+        self.prepare(controller, began_at).await?;
         controller.survey().await?;
-        let local = controller.target.local();
-        if let Some(verdict) = self.failure(&local).or(self.blocker(&controller.survey_problems)) {
+        if let Some(verdict) = self.obstacle(controller, precedes_round) {
             return Ok(verdict);
         }
-        let topics = self.selected(&local, MirrorState::Mirroring);
-        let Some((baseline, since)) = &self.baseline else {
+        let local = controller.target.local();
+        let topics = self.selected(&local);
+        let Some(baseline) = &self.baseline else {
             return self.take_baseline(controller, &topics).await;
         };
-        let quiet_at = *since + self.quiet_period;
-        if let Some(verdict) = compare(&topics, baseline, &controller.watermarks) {
-            (self.baseline, self.is_copied) = (None, false);
+        if let Some(verdict) = compare(&topics, &baseline.watermarks, &controller.watermarks) {
+            self.baseline = None;
             controller.promoted.clear();
             return Ok(verdict);
         }
-        if topics.is_empty() || (self.is_copied && began_at >= quiet_at) {
-            return Ok(Verdict::Ready(MirrorStop {
-                topic_ids: topics.iter().map(|it| it.view.id.clone()).collect(),
-                is_failover: false,
-                is_whole: self.patterns.is_none(),
-                recovery_point_ms: controller.recovery_point_ms,
-            }));
-        }
-        if !self.is_copied {
-            debug_assert!(
-                controller.round.as_ref().is_none_or(|round| round.is_final),
-                "M4: a promotion completes a round of its own"
-            );
-            if !controller.advance().await? {
-                let why = controller.obstacle.as_deref().unwrap_or("its topics are changing");
-                return Ok(Verdict::Wait(why.to_owned()));
+        let Baseline { round_at, quiet_at, round, .. } = *baseline;
+        let until = |at: Duration| at.saturating_sub(controller.clock.monotonic());
+        match round {
+            _ if topics.is_empty() => Ok(self.decide(controller, None)),
+            None if began_at < round_at => {
+                Ok(Verdict::Continue(until(round_at).min(WATCH_INTERVAL)))
             }
-            if let Some(verdict) = self.blocker(&controller.round_problems) {
-                return Ok(verdict);
-            }
-            controller.promoted = topics.iter().map(|it| it.view.name.clone()).collect();
-            controller.find_stragglers().await;
-            self.is_copied = true;
+            None => self.complete_round(controller, &topics).await,
+            Some(_) if began_at < quiet_at => Ok(Verdict::Continue(until(quiet_at))),
+            Some(_) => Ok(self.decide(controller, round)),
         }
-        Ok(Verdict::Continue(quiet_at.saturating_sub(controller.clock.monotonic())))
+    }
+
+    /// Does what must precede this step's comparison with the source.
+    async fn prepare(
+        &self,
+        controller: &mut Controller,
+        now: Duration,
+    ) -> Result<(), Interruption> {
+        let local = controller.target.local();
+        let topics = self.selected(&local);
+        match &self.baseline {
+            Some(Baseline { round: None, round_at, .. }) if now >= *round_at => {
+                controller.ensure_round(&names(&topics)).await?;
+            }
+            Some(Baseline { round: Some((ticket, _)), quiet_at, .. }) if now >= *quiet_at => {
+                // A new leader has not received the ticket.
+                controller.collect_reports(&topics, Some(Change::Compare(*ticket))).await;
+                controller.collect_reports(&topics, Some(Change::Inspect(true))).await;
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Waits for open transactions first, because their markers will move the watermarks.
@@ -130,32 +155,112 @@ impl Promotion {
             }
         }
         controller.round = None;
-        self.baseline = Some((controller.watermarks.clone(), controller.clock.monotonic()));
+        let quiet_at = controller.clock.monotonic() + self.quiet_period;
+        let round_at = self.watch_end(controller, topics).await;
+        let watermarks = controller.watermarks.clone();
+        self.baseline = Some(Baseline { watermarks, round_at, quiet_at, round: None });
         Ok(Verdict::Continue(Duration::ZERO))
     }
 
-    fn selects(&self, topic: &str) -> bool {
-        self.patterns.as_ref().is_none_or(|patterns| patterns.matches(topic))
+    /// Returns when the producers of `topics` will have been silent for unusually long.
+    async fn watch_end(&self, controller: &mut Controller, topics: &[&LocalTopic]) -> Duration {
+        if controller.clock.monotonic() >= self.watch_deadline {
+            return Duration::ZERO;
+        }
+        controller.collect_reports(topics, Some(Change::Inspect(true))).await;
+        let now_ms = controller.clock.wall_ms();
+        let times = topics.iter().filter_map(|it| quiet_at_ms(it, &controller.reports, now_ms));
+        let wait_ms = times.max().and_then(|ms| u64::try_from(ms - now_ms).ok()).unwrap_or(0);
+        (controller.clock.monotonic() + Duration::from_millis(wait_ms)).min(self.watch_deadline)
     }
 
-    fn selected<'a>(&self, local: &'a LocalMirror, state: MirrorState) -> Vec<&'a LocalTopic> {
-        local.topics_in(state).into_iter().filter(|it| self.selects(&it.view.name)).collect()
+    async fn complete_round(
+        &mut self,
+        controller: &mut Controller,
+        topics: &[&LocalTopic],
+    ) -> Result<Verdict, Interruption> {
+        debug_assert!(
+            controller.round.as_ref().is_none_or(|round| round.is_final),
+            "M4: a promotion completes a round of its own"
+        );
+        let round = controller.round.as_ref().map(|round| (round.number, round.started_ms));
+        let (true, Some((ticket, _))) = (controller.advance().await?, round) else {
+            let why = controller.obstacle.as_deref().unwrap_or("its topics are changing");
+            return Ok(Verdict::Wait(why.to_owned()));
+        };
+        if let Some(verdict) = self.obstacle(controller, needs_another_round) {
+            return Ok(verdict);
+        }
+        controller.collect_reports(topics, Some(Change::Compare(ticket))).await;
+        controller.promoted = names(topics);
+        controller.find_stragglers().await;
+        let baseline = self.baseline.as_mut().expect("M4: the baseline comes first");
+        baseline.round = round;
+        Ok(Verdict::Continue(baseline.quiet_at.saturating_sub(controller.clock.monotonic())))
     }
 
-    fn failure(&self, local: &LocalMirror) -> Option<Verdict> {
-        let topic = *self.selected(local, MirrorState::Failed).first()?;
-        let (name, why) = (&topic.view.name, &topic.mirrored.failure);
-        Some(Verdict::Refuse(format!(
-            "topic '{name}' has failed: {why}; delete the copy, or fail it over"
-        )))
+    /// Verifies the topics, and returns the command that stops them unless a finding prevents it.
+    fn decide(&self, controller: &Controller, round: Option<(u64, i64)>) -> Verdict {
+        let (ticket, started_ms) = round.unzip();
+        self.check(controller, ticket, |check| {
+            verdict(check.findings(), |_| true)
+                .unwrap_or_else(|| Verdict::Ready(check.stop(false, started_ms)))
+        })
     }
 
-    fn blocker(&self, problems: &[MirrorProblem]) -> Option<Verdict> {
-        let blocker = problems.iter().find(|problem| {
-            let is_about_topic = [TOPIC, SETTING].contains(&problem.resource.as_str());
-            problem.is_blocking && (!is_about_topic || self.selects(&problem.name))
-        });
-        blocker.map(|problem| Verdict::Wait(problem.text.clone()))
+    fn obstacle(&self, controller: &Controller, is_relevant: fn(Kind) -> bool) -> Option<Verdict> {
+        self.check(controller, None, |check| verdict(check.findings(), is_relevant))
+    }
+
+    fn check<T>(
+        &self,
+        controller: &Controller,
+        ticket: Option<u64>,
+        use_check: impl FnOnce(&Check<'_>) -> T,
+    ) -> T {
+        let (local, status) = (controller.target.local(), controller.knowledge());
+        let (reports, now_ms) = (&controller.reports, controller.clock.wall_ms());
+        let evidence = Evidence { local: &local, status: Some(&status), reports, ticket, now_ms };
+        use_check(&Check::new(&evidence, self.patterns.as_ref()))
+    }
+
+    fn selected<'a>(&self, local: &'a LocalMirror) -> Vec<&'a LocalTopic> {
+        let mut topics = local.topics_in(MirrorState::Mirroring);
+        topics.retain(|topic| self.patterns.as_ref().is_none_or(|it| it.matches(&topic.view.name)));
+        topics
+    }
+}
+
+fn names(topics: &[&LocalTopic]) -> BTreeSet<String> {
+    topics.iter().map(|topic| topic.view.name.clone()).collect()
+}
+
+/// Whether no round can resolve such a finding.
+fn precedes_round(kind: Kind) -> bool {
+    matches!(
+        kind,
+        Kind::TopicFailed
+            | Kind::TopicNotCopied
+            | Kind::StartMissing
+            | Kind::TopicUnreadable
+            | Kind::SettingNotCopied
+            | Kind::SchemaNotCopied
+    )
+}
+
+fn needs_another_round(kind: Kind) -> bool {
+    matches!(kind, Kind::PositionNotCopied | Kind::DeadLetters)
+}
+
+/// Returns the verdict for the relevant findings that prevent a promotion, if there are any.
+fn verdict(mut findings: Vec<MirrorFinding>, is_relevant: fn(Kind) -> bool) -> Option<Verdict> {
+    findings.retain(|finding| finding.is_blocking && is_relevant(Kind::of(finding)));
+    let is_permanent = |finding: &&MirrorFinding| {
+        matches!(Kind::of(finding), Kind::TopicFailed | Kind::StartMissing | Kind::RetentionDeletes)
+    };
+    match findings.iter().find(is_permanent) {
+        Some(finding) => Some(Verdict::Refuse(refusal(finding))),
+        None => findings.first().map(|finding| Verdict::Wait(refusal(finding))),
     }
 }
 

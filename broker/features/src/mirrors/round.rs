@@ -8,13 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::internal::mirror_partition_call::Change;
 use highwater_proto::internal::{
-    MirrorPartitionCall, MirrorPartitionReport, MirroredOffset, MirroredOffsets,
+    MirrorPartitionCall, MirrorPartitionReport, MirroredOffset, MirroredOffsets, QueueLetters,
 };
-use highwater_proto::v1::MirrorProblem;
+use highwater_proto::v1::MirrorFinding;
 
-use super::problems::{GROUP, Interruption, QUEUE, blocking, notice};
+use super::findings::{GROUP, Interruption, Kind, QUEUE};
+use super::inventory::LetterPlan;
 use super::source::{
-    GroupOffset, LogBound, SourceCluster, SourceErrorKind, SourceGroup, SourceResult,
+    GroupOffset, InventoryPart, LogBound, SourceCluster, SourceErrorKind, SourceGroup, SourceResult,
 };
 use super::target::{LocalMirror, LocalTopic, Reports, Target, TargetResult, concurrently};
 use crate::cluster::{GroupId, MirrorState};
@@ -38,20 +39,24 @@ pub(super) struct Round {
     pub(super) started_ms: i64,
     /// Whether a promotion depends on it.
     pub(super) is_final: bool,
+    /// Whether it has only the topics of a promotion, and so does not advance the recovery point.
+    pub(super) is_partial: bool,
     /// The topics to wait for. Those that the first comparison after the start finds are added.
-    topics: BTreeMap<String, LocalTopic>,
+    pub(super) topics: BTreeMap<String, LocalTopic>,
     has_all_topics: bool,
     watermarks: Watermarks,
     log_starts: BTreeMap<GroupId, SourceResult<u64>>,
     offsets: Vec<(String, Vec<MirroredOffset>)>,
     /// By share group and topic, and then by partition.
     floors: BTreeMap<(String, String), BTreeMap<u32, u64>>,
+    /// The queues' dead letters; `None` if the source does not report them.
+    letters: Option<Vec<QueueLetters>>,
     /// The source's native queues that do not exist here, with their topics.
     undeclared: BTreeSet<(String, String)>,
     /// The groups that have positions in these topics, or whose coordinators did not respond.
     pub(super) groups: BTreeSet<SourceGroup>,
     /// The groups and queues that could not be read.
-    unread: Vec<MirrorProblem>,
+    unread: Vec<MirrorFinding>,
     /// Whether the schemas have been imported since the round began.
     pub(super) has_schemas: bool,
 }
@@ -78,7 +83,8 @@ pub(super) async fn read_bounds(
 }
 
 impl Round {
-    /// Reads the source's positions. `promoted` names the topics that stop after this round.
+    /// Reads the source's positions. `promoted` names the topics that stop after this round. It
+    /// then has only those and their dead-letter topics, so that no other application delays it.
     ///
     /// `groups` are those of the previous round. Kafka's list silently omits a group while it has
     /// no coordinator, but a request by name fails.
@@ -90,20 +96,29 @@ impl Round {
         promoted: &BTreeSet<String>,
         mut groups: BTreeSet<SourceGroup>,
     ) -> SourceResult<Self> {
-        let topics = local.topics_in(MirrorState::Mirroring);
-        debug_assert!(!topics.is_empty(), "a round without topics would wait for nothing");
+        let mut topics = local.topics_in(MirrorState::Mirroring);
+        let mirroring = topics.len();
+        debug_assert!(mirroring > 0, "a round without topics would wait for nothing");
+        if !promoted.is_empty() {
+            let selected = promoted.iter().filter_map(|name| local.topics.get(name));
+            let letter_topics = selected.flat_map(|topic| topic.letter_topics.values());
+            let needed: BTreeSet<&String> = letter_topics.chain(promoted).collect();
+            topics.retain(|topic| needed.contains(&topic.view.name));
+        }
         // Log starts come first, because Kafka Streams deletes records after committing past them.
         let log_starts = read_bounds(source, &topics, LogBound::Start).await?;
         let mut round = Self {
             number,
             started_ms,
             is_final: !promoted.is_empty(),
+            is_partial: topics.len() < mirroring,
             topics: topics.into_iter().map(|it| (it.view.name.clone(), it.clone())).collect(),
             has_all_topics: false,
             watermarks: Watermarks::new(),
             log_starts,
             offsets: Vec::new(),
             floors: BTreeMap::new(),
+            letters: None,
             undeclared: BTreeSet::new(),
             groups: BTreeSet::new(),
             unread: Vec::new(),
@@ -144,7 +159,7 @@ impl Round {
             }
         }
         if !moving.is_empty() {
-            let stable = source.committed_offsets(&moving, true).await?;
+            let stable = source.stable_offsets(&moving, promoted).await?;
             debug_assert_eq!(stable.len(), moving.len());
             results.extend(moving.into_iter().zip(stable));
         }
@@ -171,6 +186,8 @@ impl Round {
         if names.is_empty() {
             return Ok(());
         }
+        // In the other order, a job that is redriven in between would be both finished and closed.
+        self.letters = source.inventory(InventoryPart::Letters).await?.map(|it| it.letters);
         let results = match source.share_offsets(&names).await {
             Err(error) if error.kind == SourceErrorKind::Unsupported => {
                 vec![Err(error); names.len()]
@@ -209,7 +226,8 @@ impl Round {
             matches!(it.kind, SourceErrorKind::Unavailable | SourceErrorKind::Unreachable)
         });
         let offsets = result.unwrap_or_else(|error| {
-            self.unread.push(blocking(resource, name, format!("cannot be read: {error}")));
+            let predicate = format!("cannot be read: {error}");
+            self.unread.push(Kind::PositionNotCopied.about(resource, name, predicate));
             Vec::new()
         });
         let located = offsets.into_iter().filter_map(|it| {
@@ -233,7 +251,8 @@ impl Round {
         }
         for topic in local.topics_in(MirrorState::Mirroring) {
             // A topic's partitions are final once a comparison has verified it.
-            let is_open = self.topics.get(&topic.view.name).map_or(!self.has_all_topics, |known| {
+            let adds_topics = !self.has_all_topics && !self.is_partial;
+            let is_open = self.topics.get(&topic.view.name).map_or(adds_topics, |known| {
                 !known.partitions().any(|(_, it)| self.watermarks.contains_key(&it))
             });
             if is_open {
@@ -266,7 +285,7 @@ impl Round {
 
     /// Whether the round has read everything that the source had at its start.
     pub(super) fn is_recovery_point(&self) -> bool {
-        self.has_schemas && self.unread.is_empty()
+        self.has_schemas && self.unread.is_empty() && !self.is_partial
     }
 
     /// Checks that the round waits for every partition in which it has a position (M3).
@@ -293,12 +312,14 @@ impl Round {
         &self,
         target: &dyn Target,
         reports: &Reports,
-    ) -> Result<Vec<MirrorProblem>, Interruption> {
+    ) -> Result<Vec<MirrorFinding>, Interruption> {
         assert!(self.obstacle(reports).is_none(), "a round is applied after its records");
         debug_assert!(self.has_all_topics, "M3: the watermarks are read after the positions");
-        let mut problems = self.unread.clone();
-        self.apply_offsets(target, &mut problems).await?;
-        self.apply_floors(target, &mut problems).await?;
+        let mut findings = self.unread.clone();
+        self.apply_offsets(target, &mut findings).await?;
+        self.apply_floors(target, &mut findings).await?;
+        // After the floors, for the reason for which they were read first.
+        self.apply_letters(target, &mut findings).await?;
         let mut trims = Vec::new();
         for (&raft_group, start) in &self.log_starts {
             let start = self.capped(raft_group, *start.as_ref().unwrap_or(&0));
@@ -310,7 +331,7 @@ impl Round {
         if count > 0 && target.call_partitions(trims).await.len() < count {
             return Err(Interruption::Target("a leader did not confirm its log start".into()));
         }
-        Ok(problems)
+        Ok(findings)
     }
 
     /// Kafka accepts any offset in a commit. One beyond the end would skip records that clients
@@ -322,14 +343,14 @@ impl Round {
     async fn apply_offsets(
         &self,
         target: &dyn Target,
-        problems: &mut Vec<MirrorProblem>,
+        findings: &mut Vec<MirrorFinding>,
     ) -> Result<(), Interruption> {
         let (mut groups, mut calls) = (Vec::new(), Vec::new());
         for (group, offsets) in &self.offsets {
             for chunk in offsets.chunks(REQUEST_OFFSETS_MAX) {
+                groups.push((group, offsets));
                 let mut offsets = chunk.to_vec();
                 offsets.iter_mut().for_each(|it| it.offset = self.capped(it.raft_group, it.offset));
-                groups.push(group);
                 let (group, round, is_final) = (group.clone(), self.number, self.is_final);
                 calls.push(target.store_offsets(MirroredOffsets {
                     group,
@@ -340,20 +361,33 @@ impl Round {
             }
         }
         let results = concurrently(calls).await;
-        for (group, result) in groups.into_iter().zip(results) {
-            if check_stored(GROUP, group, result, problems)?.is_some_and(|kept| kept > 0) {
-                let predicate = "keeps its own offsets, because it is used in this cluster";
-                problems.push(notice(GROUP, group, predicate));
-            }
+        let topic_of: BTreeMap<GroupId, &String> = self
+            .topics
+            .iter()
+            .flat_map(|(name, topic)| topic.partitions().map(move |(_, group)| (group, name)))
+            .collect();
+        for ((group, offsets), result) in groups.into_iter().zip(results) {
+            let (kind, predicate) = match check_stored(result)? {
+                Ok(0) => continue,
+                Ok(_) => (
+                    Kind::LocalOffsets,
+                    "keeps its own offsets, because it is used in this cluster, so it may skip or \
+                     repeat events; to follow the source, stop and delete the group here"
+                        .to_owned(),
+                ),
+                Err(predicate) => (Kind::PositionNotCopied, predicate),
+            };
+            let topics: BTreeSet<_> = offsets.iter().map(|it| topic_of[&it.raft_group]).collect();
+            findings.push(kind.about_reader(GROUP, group, topics, predicate));
         }
-        problems.dedup();
+        findings.dedup();
         Ok(())
     }
 
     async fn apply_floors(
         &self,
         target: &dyn Target,
-        problems: &mut Vec<MirrorProblem>,
+        findings: &mut Vec<MirrorFinding>,
     ) -> Result<(), Interruption> {
         let mut queues = self.floors.clone();
         let mut calls = Vec::new();
@@ -365,40 +399,66 @@ impl Round {
             calls.push(target.store_floors(group, topic, floors));
         }
         let results = concurrently(calls).await;
-        for ((group, _), result) in self.floors.keys().zip(results) {
-            check_stored(QUEUE, group, result, problems)?;
+        for ((group, topic), result) in self.floors.keys().zip(results) {
+            if let Err(predicate) = check_stored(result)? {
+                findings.push(Kind::PositionNotCopied.about_reader(
+                    QUEUE,
+                    group,
+                    [topic],
+                    predicate,
+                ));
+            }
         }
         for (queue, topic) in &self.undeclared {
             let predicate = format!(
                 "of topic '{topic}' exists only at the source; create it here to copy its position"
             );
-            problems.push(blocking(QUEUE, queue, predicate));
+            findings.push(Kind::PositionNotCopied.about_reader(QUEUE, queue, [topic], predicate));
         }
         for (name, topic) in &self.topics {
             for queue in &topic.queues {
                 if !self.floors.contains_key(&(queue.clone(), name.clone())) {
-                    problems.push(notice(QUEUE, queue, "has no position at the source"));
+                    let predicate = "has no position at the source";
+                    findings.push(Kind::Note.about_reader(QUEUE, queue, [name], predicate));
                 }
             }
         }
         Ok(())
     }
+
+    async fn apply_letters(
+        &self,
+        target: &dyn Target,
+        findings: &mut Vec<MirrorFinding>,
+    ) -> Result<(), Interruption> {
+        let local = target.local();
+        let plan = LetterPlan {
+            local: &local,
+            topics: &self.topics,
+            ends: self.watermarks.iter().map(|(group, end)| (*group, end.offset)).collect(),
+            queues: self
+                .floors
+                .keys()
+                .map(|(queue, topic)| (queue.as_str(), topic.as_str()))
+                .collect(),
+        };
+        let letters = match &self.letters {
+            Some(letters) => plan.follow(letters, findings),
+            None => plan.assume_all_waiting(findings),
+        };
+        if !letters.is_empty() {
+            target.store_letters(letters).await?;
+        }
+        Ok(())
+    }
 }
 
-/// Turns a rejection into a problem, so that one group does not hold up the others.
-fn check_stored<T>(
-    resource: &str,
-    name: &str,
-    result: TargetResult<T>,
-    problems: &mut Vec<MirrorProblem>,
-) -> Result<Option<T>, Interruption> {
+/// Turns a rejection into a finding's predicate, so that one group does not hold up the others.
+fn check_stored<T>(result: TargetResult<T>) -> Result<Result<T, String>, Interruption> {
     match result {
-        Ok(value) => Ok(Some(value)),
+        Ok(value) => Ok(Ok(value)),
         Err(error) if error.is_transient => Err(error.into()),
-        Err(error) => {
-            problems.push(blocking(resource, name, format!("is not copied: {}", error.message)));
-            Ok(None)
-        }
+        Err(error) => Ok(Err(format!("is not copied: {}", error.message))),
     }
 }
 

@@ -5,7 +5,7 @@ use highwater_proto::typed::excerpt;
 
 use super::source::SourceSetting;
 use super::target::Settings;
-use crate::cluster::topic_config::{self, TOPIC_KEYS};
+use crate::cluster::topic_config::{self, TOPIC_KEYS, TopicConfig};
 
 /// These decide which records are deleted, so this cluster's defaults must never replace them.
 /// Kafka also reports them as defaults if a broker sets them in another unit, such as
@@ -44,7 +44,10 @@ pub(super) fn translate(source: &[SourceSetting]) -> Result<Translation, String>
         if topic_config::is_local(name) || is_implied || (*is_default && !is_retention) {
             continue;
         }
-        let mut setting = Settings::from([(name.clone(), value.clone())]);
+        // Redpanda reports -1 if it never deletes tombstones.
+        let keeps_tombstones = name == "delete.retention.ms" && value == "-1";
+        let supported = if keeps_tombstones { i64::MAX.to_string() } else { value.clone() };
+        let mut setting = Settings::from([(name.clone(), supported)]);
         match topic_config::check_and_normalize(&mut setting) {
             Ok(()) => translation.settings.append(&mut setting),
             Err(error) if is_retention => return Err(error.to_string()),
@@ -60,6 +63,21 @@ pub(super) fn translate(source: &[SourceSetting]) -> Result<Translation, String>
     }
     topic_config::check_combination(&translation.settings).map_err(|error| error.to_string())?;
     Ok(translation)
+}
+
+/// Turns compaction off, for a copy that cannot have it. Returns whether it was on.
+///
+/// Superseded records then stay. A source that only compacts deletes nothing by age or size.
+pub(super) fn remove_compaction(settings: &mut Settings) -> bool {
+    let config = TopicConfig::read(settings);
+    if config.compact {
+        settings.remove(CLEANUP_POLICY);
+    }
+    if config.compact && !config.delete {
+        settings.insert("retention.ms".to_owned(), "-1".to_owned());
+        settings.remove("retention.bytes");
+    }
+    config.compact
 }
 
 /// Returns the keys to set and to unset. This cluster's own settings stay.
@@ -104,9 +122,27 @@ mod tests {
     }
 
     #[test]
+    fn tombstones_that_the_source_never_deletes_are_kept() {
+        let source =
+            [setting(CLEANUP_POLICY, "compact", false), setting("delete.retention.ms", "-1", true)];
+        let settings = translate(&source).unwrap().settings;
+        assert_eq!(settings["delete.retention.ms"], i64::MAX.to_string());
+    }
+
+    #[test]
     fn unknown_retention_never_becomes_the_default() {
         translate(&[]).unwrap_err();
         translate(&[setting(CLEANUP_POLICY, "archive", false)]).unwrap_err();
+    }
+
+    #[test]
+    fn copy_without_compaction_deletes_no_more_than_its_source() {
+        let mut only = settings([(CLEANUP_POLICY, "compact"), ("retention.bytes", "1")]);
+        let mut both = settings([(CLEANUP_POLICY, "compact,delete"), ("retention.ms", "1")]);
+        assert!(remove_compaction(&mut only) && remove_compaction(&mut both));
+        assert_eq!(only, settings([("retention.ms", "-1")]));
+        assert!(!remove_compaction(&mut both));
+        assert_eq!(both, settings([("retention.ms", "1")]));
     }
 
     #[test]

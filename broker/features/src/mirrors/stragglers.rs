@@ -5,16 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::v1::MirrorProblem;
+use highwater_proto::v1::MirrorFinding;
 
-use super::problems::{GROUP, notice};
+use super::findings::{GROUP, Kind};
 use super::source::{SourceCluster, SourceResult};
 
 /// Reports each consumer group that has members at the source, and an offset in one of `topics`.
 pub(super) async fn find(
     source: &dyn SourceCluster,
     topics: &BTreeSet<String>,
-) -> SourceResult<Vec<MirrorProblem>> {
+) -> SourceResult<Vec<MirrorFinding>> {
     if topics.is_empty() {
         return Ok(Vec::new());
     }
@@ -22,12 +22,12 @@ pub(super) async fn find(
     groups.retain(|group, has_members| *has_members && !group.is_share_group);
     let names: Vec<String> = groups.into_keys().map(|group| group.name).collect();
     let results = source.committed_offsets(&names, false).await?;
-    let problems = names.iter().zip(results).filter_map(|(name, offsets)| {
+    let findings = names.iter().zip(results).filter_map(|(name, offsets)| {
         let topic = offsets.ok()?.into_iter().find(|it| topics.contains(&it.topic))?.topic;
         let predicate = format!(
             "still has members at the source; what they process in topic '{topic}' will repeat here"
         );
-        Some(notice(GROUP, name, predicate))
+        Some(Kind::ActiveConsumers.about_reader(GROUP, name, [&topic], predicate))
     });
-    Ok(problems.collect())
+    Ok(findings.collect())
 }

@@ -10,15 +10,26 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{MirrorPartitionCall, MirrorPartitionReport, MirroredOffsets};
+use highwater_proto::internal::{
+    MirrorPartitionCall, MirrorPartitionReport, MirrorSurvey, MirroredLetters, MirroredOffsets,
+};
 use highwater_proto::v1::MirrorProblem;
 
 use super::copy::Progress;
 use super::source::SourceTopicId;
-use crate::cluster::{GroupId, MirrorState, MirrorView, MirroredTopic, SharedView, TopicView};
+use crate::cluster::{
+    GroupId, MIRROR_RECORDS_LEVEL, MirrorState, MirrorView, MirroredTopic, SharedView, TopicView,
+};
 use crate::replica::MirrorStatus;
 
 const CONCURRENT_CALLS_MAX: usize = 64;
+
+/// The number of recent writes from which a producer's pauses are estimated.
+pub const WRITE_SAMPLES_MAX: usize = 4;
+/// Batches that are closer together than this count as one write.
+pub const WRITE_SPACING_MS: i64 = 1_000;
+/// The longest pause that is expected of a running producer.
+pub const WRITE_PAUSE_MS_MAX: i64 = 300_000;
 
 pub type Settings = BTreeMap<String, String>;
 pub type Reports = BTreeMap<GroupId, MirrorPartitionReport>;
@@ -37,6 +48,8 @@ pub struct TargetError {
 pub struct LocalMirror {
     pub mirror: Arc<MirrorView>,
     pub topics: BTreeMap<String, LocalTopic>,
+    /// Whether the feature level allows storing surveys, switches and dead letters.
+    pub can_record: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -45,21 +58,35 @@ pub struct LocalTopic {
     pub view: Arc<TopicView>,
     /// The names of its queues, except those that belong to share groups.
     pub queues: BTreeSet<String>,
+    /// The dead-letter topic of each of its queues and share groups that has one.
+    pub letter_topics: BTreeMap<String, String>,
+    /// Whether it uses or has used tiered storage, which rules out compaction.
+    pub was_tiered: bool,
 }
 
 impl LocalMirror {
     pub fn new(view: &SharedView, mirror: &Arc<MirrorView>) -> Self {
         let topics = view.mirrors.topics_of(&mirror.name).filter_map(|mirrored| {
             let queues = view.queues.of_topic(&mirrored.topic_id).iter();
-            let queues = queues.filter(|it| it.share_group().is_none()).map(|it| it.name.clone());
+            let (native, shared): (Vec<_>, Vec<_>) =
+                queues.partition(|queue| queue.share_group().is_none());
+            // A share group reads the native queue of its name, if there is one.
+            let letter_topics = shared.iter().chain(&native).filter_map(|queue| {
+                let group = queue.share_group().unwrap_or(&queue.name).to_owned();
+                let name = &queue.settings.dead_letter_topic;
+                (!name.is_empty()).then(|| (group, name.clone()))
+            });
             let topic = LocalTopic {
                 mirrored: Arc::clone(mirrored),
                 view: Arc::clone(view.topics.get(&mirrored.name)?),
-                queues: queues.collect(),
+                queues: native.iter().map(|queue| queue.name.clone()).collect(),
+                letter_topics: letter_topics.collect(),
+                was_tiered: view.tiering.was_tiered(&mirrored.name),
             };
             Some((mirrored.name.clone(), topic))
         });
-        Self { mirror: Arc::clone(mirror), topics: topics.collect() }
+        let can_record = view.feature_level >= MIRROR_RECORDS_LEVEL;
+        Self { mirror: Arc::clone(mirror), topics: topics.collect(), can_record }
     }
 
     pub fn topics_in(&self, state: MirrorState) -> Vec<&LocalTopic> {
@@ -77,6 +104,23 @@ impl LocalTopic {
     /// Returns the index and the Raft group of each partition.
     pub fn partitions(&self) -> impl Iterator<Item = (u32, GroupId)> {
         (0..).zip(self.view.partitions.iter().map(|it| it.group))
+    }
+
+    /// Returns what identifies the topic in a survey.
+    pub(super) fn first_raft_group(&self) -> Option<GroupId> {
+        self.view.partitions.first().map(|partition| partition.group)
+    }
+
+    /// Whether it has been promoted or failed over. It may still be stopping.
+    pub fn is_switched(&self) -> bool {
+        self.mirrored.state >= MirrorState::Stopping
+    }
+
+    /// Returns why one of its partitions cannot continue.
+    pub(super) fn reported_failure(&self, reports: &Reports) -> Option<String> {
+        self.partitions().find_map(|(index, raft_group)| {
+            Some(format!("in partition {index}, {}", reports.get(&raft_group)?.failure.as_ref()?))
+        })
     }
 }
 
@@ -101,8 +145,11 @@ pub fn partition_report(
         source_end_offset: progress.source_high_watermark,
         source_stable_offset: progress.source_stable_offset,
         source_leader_epoch: progress.source_leader_epoch,
+        source_start_offset: progress.source_start_offset,
+        compared_ticket: Some(progress.compared_ticket),
         problem: progress.problem,
         failure: progress.failure,
+        inspection: None,
     }
 }
 
@@ -119,6 +166,7 @@ pub enum MetadataChange {
     ConfigureTopic { topic: Arc<MirroredTopic>, set: Settings, unset: Vec<String> },
     FailTopic { topic: Arc<MirroredTopic>, why: String },
     SaveRecoveryPoint(i64),
+    SaveSurvey(MirrorSurvey),
 }
 
 /// The cluster that holds one mirror's copy. A call that fails may still take effect later.
@@ -146,6 +194,9 @@ pub trait Target: Send + Sync {
         topic: &'a TopicView,
         floors: &'a BTreeMap<u32, u64>,
     ) -> BoxFuture<'a, TargetResult<()>>;
+
+    /// Sets which dead letters of queues are waiting.
+    fn store_letters(&self, letters: Vec<MirroredLetters>) -> BoxFuture<'_, TargetResult<()>>;
 
     /// Copies the source's schemas. A problem without a name means that the attempt itself failed.
     fn import_schemas(&self) -> BoxFuture<'_, Vec<MirrorProblem>>;

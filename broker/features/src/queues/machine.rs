@@ -20,6 +20,7 @@ mod isolate;
 mod keys;
 mod letter_index;
 mod messages;
+mod mirrored;
 #[cfg(test)]
 mod model_tests;
 mod operator;
@@ -100,7 +101,7 @@ pub(super) struct LogBounds {
     pub(super) start_offset: u64,
     pub(super) stable_offset: u64,
     pub(super) high_watermark: u64,
-    /// No transaction marker is at or after this offset.
+    /// No transaction marker, and no gap of a stopped mirror, is at or after this offset.
     pub(super) markers_end_offset: u64,
 }
 
@@ -110,7 +111,11 @@ impl From<&ReplicaView> for LogBounds {
             start_offset: view.log_start_offset,
             stable_offset: view.stable_offset,
             high_watermark: view.high_watermark,
-            markers_end_offset: view.markers_end_offset,
+            // Until a mirror stops, its queues follow the source's and pass over nothing themselves.
+            markers_end_offset: match view.is_mirroring {
+                true => view.markers_end_offset,
+                false => view.markers_end_offset.max(view.mirrored_end_offset),
+            },
         }
     }
 }

@@ -12,6 +12,7 @@ mod leader;
 mod letter_log;
 mod letter_topic;
 mod machine;
+mod mirrored;
 mod partition;
 mod pending_locks;
 mod reader;

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use super::metadata::OPERATIONS_OMITTED;
 use super::wire::{ProtocolError, Reader, Writer};
-use super::{Kafka, errors};
+use super::{Kafka, errors, inventory};
 use crate::error::BrokerError;
 use crate::groups::classic::consumer::{self, CONSUMER};
 use crate::groups::classic::{ClassicDescription, ClassicMember, Phase};
@@ -170,6 +170,10 @@ impl Kafka {
     ) -> Result<(), ProtocolError> {
         let states = if version >= 4 { body.list(Reader::string)? } else { Vec::new() };
         let kinds = if version >= 5 { body.list(Reader::string)? } else { Vec::new() };
+        if let Some(part) = inventory::requested_part(&states) {
+            Box::pin(self.list_inventory(version, part, out)).await;
+            return Ok(());
+        }
         let (code, listed) = match self.service.groups().list_kafka_groups(&self.caller).await {
             Ok(listed) => (errors::NONE, listed),
             Err(error) => (errors::code_for_group(&error), Vec::new()),

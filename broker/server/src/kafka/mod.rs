@@ -17,6 +17,7 @@ mod features;
 mod fetch;
 mod group_admin;
 mod groups;
+mod inventory;
 mod leader_epochs;
 mod metadata;
 mod offsets;

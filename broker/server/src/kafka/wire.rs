@@ -172,6 +172,17 @@ impl Reader {
         }
         Ok(())
     }
+
+    /// Reads the tagged fields at the end of a structure, and returns the one with `tag`.
+    pub(super) fn tagged(&mut self, tag: u32) -> Result<Option<Bytes>, ProtocolError> {
+        let mut found = None;
+        let fields = if self.is_flexible { self.varint()? } else { 0 };
+        for _ in 0..fields {
+            let (field_tag, length) = (self.varint()?, self.varint()?);
+            found = Some(self.take(length as usize)?).filter(|_| field_tag == tag).or(found);
+        }
+        Ok(found)
+    }
 }
 
 const VARINT_TOO_LONG: ProtocolError = ProtocolError("a varint is too long");

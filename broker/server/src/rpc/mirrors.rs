@@ -18,6 +18,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.MirrorService/Failover", context, failover);
     calls.unary("/highwater.v1.MirrorService/Delete", context, delete);
     calls.unary("/highwater.v1.MirrorService/ListReadOnlyTopics", context, list_read_only_topics);
+    calls.unary("/highwater.v1.MirrorVerificationService/Verify", context, verify);
 }
 
 fn response(mirror: v1::Mirror) -> v1::MirrorResponse {
@@ -73,6 +74,16 @@ async fn failover(
     let v1::FailoverMirrorRequest { name, patterns } = request.into_inner();
     let stopped = context.service.mirrors().failover(&caller, &name, patterns, timeout).await;
     context.respond(stopped.map(response))
+}
+
+async fn verify(
+    context: ListenerContext,
+    request: Request<v1::VerifyMirrorRequest>,
+) -> Result<Response<v1::MirrorVerification>, Status> {
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    let v1::VerifyMirrorRequest { name, patterns, use_latest, .. } = request.into_inner();
+    let verified = context.service.mirrors().verify(&caller, &name, patterns, use_latest, timeout);
+    context.respond(verified.await)
 }
 
 async fn delete(

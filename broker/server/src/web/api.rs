@@ -75,6 +75,7 @@ const ABORT_PATH: &str = "/v1/transactions/{transaction}/abort";
 const MIRRORS_PATH: &str = "/v1/mirrors";
 const MIRROR_PATH: &str = "/v1/mirrors/{mirror}";
 const PROMOTE_PATH: &str = "/v1/mirrors/{mirror}/promote";
+const VERIFICATION_PATH: &str = "/v1/mirrors/{mirror}/verification";
 const FAILOVER_PATH: &str = "/v1/mirrors/{mirror}/failover";
 const NODES_PATH: &str = "/v1/nodes";
 const SERVICES_PATH: &str = "/v1/services";
@@ -126,6 +127,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route(ABORT_PATH, post(transactions::abort))
         .route(MIRRORS_PATH, get(mirrors::list).merge(post(mirrors::create)))
         .route(MIRROR_PATH, mirror)
+        .route(VERIFICATION_PATH, get(mirrors::verify))
         .route(PROMOTE_PATH, post(mirrors::promote))
         .route(FAILOVER_PATH, post(mirrors::failover))
         .route(NODES_PATH, get(discovery::list_nodes))

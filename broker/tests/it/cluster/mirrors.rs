@@ -223,6 +223,10 @@ async fn offsets_wait_for_open_transactions_end_within_the_log_and_lose_their_ep
         .assert_promotion_waits_for("a transaction that is open at the source, from offset 3")
         .await;
     assert_eq!(standby.committed("reports").await, None);
+    source.clients.create_topic("shop.idle", 1).await;
+    standby.wait_for(|it| it.topics.len() == 2).await;
+    standby.promote(&["shop.idle"]).await.expect("another topic's transaction does not delay it");
+    assert_eq!(standby.committed("reports").await, None);
 
     producer.end(true).await;
     standby.promote(&[]).await.unwrap();
@@ -311,6 +315,32 @@ async fn clients_that_stay_at_the_source_are_reported() {
     standby.wait_for_problem("group 'billing' still has members at the source").await;
     source.clients.create_topic("shop.after", 1).await;
     standby.wait_for_problem("topic 'shop.after' is not copied: only the source has it").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producer_that_pauses_for_longer_than_the_promotion_is_reported() {
+    let (source, standby, _brokers) = mirrored().await;
+    source.clients.create_topic("shop.slow", 1).await;
+    let now_ms = standby.admin.describe_mirror(MIRROR).await.unwrap().recovery_point_ms.unwrap();
+    for minutes_ago in [8, 4, 0] {
+        let timestamp_ms = Some(now_ms - minutes_ago * 60_000);
+        let records = vec![v1::Record { timestamp_ms, ..record("tick") }];
+        let request =
+            v1::ProduceRequest { topic: "shop.slow".into(), records, ..Default::default() };
+        until("a write", || async {
+            source.clients.producer().produce(request.clone()).await.is_ok()
+        })
+        .await;
+    }
+    until("the finding", || async {
+        let verified = standby.admin.verify_mirror(MIRROR, &[]).await.unwrap();
+        let mut findings = verified.findings.iter();
+        verified.can_promote
+            && findings.any(|it| it.kind == "recent_writes" && it.name == "shop.slow")
+    })
+    .await;
+    until("the promotion", || async { standby.promote_within(2, &[]).await.is_ok() }).await;
+    standby.wait_for_problem("received events about every 4m").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

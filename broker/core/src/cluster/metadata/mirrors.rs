@@ -9,8 +9,8 @@ use std::sync::Arc;
 use highwater_proto::internal::change_mirror::Change;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{
-    ChangeMirror, CreateTopic, FailMirroredTopic, MetadataCommand, MetadataOutcome, MirrorImage,
-    StopMirroredTopics,
+    ChangeMirror, CreateTopic, FailMirroredTopic, FinishMirroredTopics, MetadataCommand,
+    MetadataOutcome, MirrorImage, StopMirroredTopics,
 };
 
 use super::Metadata;
@@ -83,12 +83,8 @@ impl Metadata {
             }
             Some(Change::ReserveRounds(_)) => return Ok(()),
             Some(Change::Stop(stop)) => self.stop_topics(&mut mirror, stop)?,
-            Some(Change::Finish(finish)) => {
-                let listed: BTreeSet<&String> = finish.topic_ids.iter().collect();
-                self.advance_topics(name, MirrorState::Stopped, |topic| {
-                    topic.state == MirrorState::Stopping && listed.contains(&topic.topic_id)
-                });
-            }
+            Some(Change::Survey(survey)) => mirror.survey = Some(Arc::new(survey.clone())),
+            Some(Change::Finish(finish)) => self.finish_topics(&mut mirror, finish),
             Some(Change::ReleaseSchemas(_)) => {
                 self.check_topics_reached(name, MirrorState::Stopping)?;
                 mirror.copies_schemas = false;
@@ -131,10 +127,28 @@ impl Metadata {
         let stopped = self.advance_topics(&mirror.name, MirrorState::Stopping, is_selected);
         let ends_discovery = stop.is_whole && std::mem::take(&mut mirror.is_discovering);
         if stopped > 0 || ends_discovery {
-            mirror.has_failed_over |= stop.is_failover;
-            mirror.recovery_point_ms = mirror.recovery_point_ms.max(stop.recovery_point_ms);
+            mirror.record_stop(stop);
         }
         Ok(())
+    }
+
+    /// Makes stopping topics writable. That also starts their retention, so the settings that would
+    /// delete copied records are replaced in the same command.
+    fn finish_topics(&mut self, mirror: &mut MirrorView, finish: &FinishMirroredTopics) {
+        let listed: BTreeSet<&String> = finish.topic_ids.iter().collect();
+        let is_selected = |topic: &MirroredTopic| {
+            topic.state == MirrorState::Stopping && listed.contains(&topic.topic_id)
+        };
+        for setting in &finish.suspended {
+            let topic = self.mirrors.topic(&setting.topic);
+            if topic.is_some_and(|topic| topic.topic_id == setting.topic_id && is_selected(topic))
+                && let Some(config) = self.topics.config_mut(&setting.topic)
+            {
+                config.insert(setting.key.clone(), setting.replacement.clone());
+                Arc::make_mut(&mut mirror.suspended).push(setting.clone());
+            }
+        }
+        self.advance_topics(&mirror.name, MirrorState::Stopped, is_selected);
     }
 
     /// Moves a mirror's selected topics to `state`, and returns their number.

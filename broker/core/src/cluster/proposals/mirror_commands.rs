@@ -7,18 +7,31 @@ use highwater_proto::internal::change_mirror::Change;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{
     ChangeMirror, CreateTopic, FailMirroredTopic, FinishMirroredTopics, MetadataCommand,
-    MirrorImage, SetMirrorPatterns, UpdateTopic,
+    MirrorImage, MirrorSurvey, SetMirrorPatterns, UpdateTopic,
 };
 
 use super::commands::command;
 use crate::cluster::node::Node;
-use crate::cluster::{MirrorStop, MirrorView, MirroredTopic, TopicPatterns};
+use crate::cluster::{
+    MIRROR_RECORDS_LEVEL, MIRRORS_LEVEL, MirrorStop, MirrorView, MirroredTopic, TopicPatterns,
+};
 use crate::error::BrokerError;
 
 /// Round numbers in one reservation. A metadata index has at most 53 bits, so they fit in 63.
 const ROUNDS_PER_BLOCK: u64 = 1 << 10;
 /// Maximum length of a stored failure, which may quote the source.
 const FAILURE_BYTES_MAX: usize = 512;
+
+/// Returns the feature level that a change needs.
+pub(super) fn needed_level(command: &ChangeMirror) -> u32 {
+    let has_records = match &command.change {
+        Some(Change::Survey(_)) => true,
+        Some(Change::Stop(stop)) => stop.record.is_some() || stop.survey.is_some(),
+        Some(Change::Finish(finish)) => !finish.suspended.is_empty(),
+        _ => false,
+    };
+    if has_records { MIRROR_RECORDS_LEVEL } else { MIRRORS_LEVEL }
+}
 
 impl Node {
     /// Stores a new mirror.
@@ -67,6 +80,15 @@ impl Node {
         self.change_mirror(mirror, Change::RecoveryPointMs(time_ms)).await.map(drop)
     }
 
+    #[doc(hidden)]
+    pub async fn save_mirror_survey(
+        &self,
+        mirror: &MirrorView,
+        survey: MirrorSurvey,
+    ) -> Result<(), BrokerError> {
+        self.change_mirror(mirror, Change::Survey(survey)).await.map(drop)
+    }
+
     /// Returns round numbers above all that were reserved before, by any node for any mirror.
     #[doc(hidden)]
     pub async fn reserve_mirror_rounds(
@@ -92,9 +114,8 @@ impl Node {
     pub async fn finish_mirrored_topics(
         &self,
         mirror: &MirrorView,
-        topic_ids: Vec<String>,
+        finish: FinishMirroredTopics,
     ) -> Result<(), BrokerError> {
-        let finish = FinishMirroredTopics { topic_ids };
         self.change_mirror(mirror, Change::Finish(finish)).await.map(drop)
     }
 

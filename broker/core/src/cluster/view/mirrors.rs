@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::{MirrorImage, MirroredTopicImage};
+use highwater_proto::internal::{
+    MirrorImage, MirrorSurvey, MirrorSwitch, MirroredTopicImage, StopMirroredTopics,
+    SuspendedSetting,
+};
 
 use crate::cluster::settings::topic_patterns::TopicPatterns;
 use crate::error::{BrokerError, MirrorErrorKind};
@@ -10,9 +13,13 @@ use crate::shared_map::SharedMap;
 
 /// The feature level from which a cluster can have mirrors.
 pub const MIRRORS_LEVEL: u32 = 7;
+/// The feature level from which a mirror stores what it knows of its source and its switches.
+pub const MIRROR_RECORDS_LEVEL: u32 = 8;
+/// The most switches that a mirror remembers. A verification assumes the worst about older ones.
+const SWITCHES_MAX: usize = 256;
 
 /// A mirror, which copies topics from the source of the same name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct MirrorView {
     /// Never 0, and never reused.
     pub id: u64,
@@ -28,6 +35,12 @@ pub struct MirrorView {
     pub has_failed_over: bool,
     /// The start of a recently completed round, in milliseconds since the Unix epoch.
     pub recovery_point_ms: Option<i64>,
+    /// What was last stored of the source.
+    pub survey: Option<Arc<MirrorSurvey>>,
+    /// Its promotions and failovers, oldest first.
+    pub switches: Vec<Arc<MirrorSwitch>>,
+    /// The topic settings that they replaced.
+    pub suspended: Arc<Vec<SuspendedSetting>>,
 }
 
 /// The state of a mirrored topic. It only advances, and the numbers are stored.
@@ -126,6 +139,19 @@ impl MirrorCatalog {
 }
 
 impl MirrorView {
+    /// Remembers a command that has stopped topics, or their discovery.
+    pub fn record_stop(&mut self, stop: &StopMirroredTopics) {
+        self.has_failed_over |= stop.is_failover;
+        self.recovery_point_ms = self.recovery_point_ms.max(stop.recovery_point_ms);
+        if let Some(survey) = &stop.survey {
+            self.survey = Some(Arc::new(survey.clone()));
+        }
+        self.switches.extend(stop.record.clone().map(Arc::new));
+        if self.switches.len() > SWITCHES_MAX {
+            self.switches.remove(0);
+        }
+    }
+
     pub(crate) fn to_image(&self) -> MirrorImage {
         MirrorImage {
             name: self.name.clone(),
@@ -136,6 +162,9 @@ impl MirrorView {
             copies_schemas: self.copies_schemas,
             has_failed_over: self.has_failed_over,
             recovery_point_ms: self.recovery_point_ms,
+            survey: self.survey.as_deref().cloned(),
+            switches: self.switches.iter().map(|switch| MirrorSwitch::clone(switch)).collect(),
+            suspended: self.suspended.to_vec(),
         }
     }
 
@@ -149,6 +178,9 @@ impl MirrorView {
             copies_schemas: image.copies_schemas,
             has_failed_over: image.has_failed_over,
             recovery_point_ms: image.recovery_point_ms,
+            survey: image.survey.map(Arc::new),
+            switches: image.switches.into_iter().map(Arc::new).collect(),
+            suspended: Arc::new(image.suspended),
         }
     }
 }

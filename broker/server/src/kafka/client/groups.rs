@@ -1,6 +1,6 @@
 //! Reads a source's groups and their offsets.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::try_join_all;
@@ -23,8 +23,12 @@ const READ_OFFSETS: &str = "read the group's offsets";
 type GroupResult = SourceResult<Vec<GroupOffset>>;
 
 #[derive(Clone, Copy)]
-pub(super) enum OffsetKind {
-    Committed { require_stable: bool },
+pub(super) enum OffsetKind<'a> {
+    Committed {
+        require_stable: bool,
+    },
+    /// Committed offsets. Pending ones are an error in these topics, and omitted in others.
+    StableIn(&'a BTreeSet<String>),
     Share,
 }
 
@@ -75,7 +79,7 @@ async fn list_at(
 pub(super) async fn offsets(
     brokers: &Brokers,
     groups: &[String],
-    kind: OffsetKind,
+    kind: OffsetKind<'_>,
 ) -> SourceResult<Vec<GroupResult>> {
     let mut results: HashMap<String, GroupResult> = HashMap::new();
     let mut by_address: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -104,7 +108,7 @@ async fn offsets_at(
     brokers: &Brokers,
     address: &str,
     groups: &[String],
-    kind: OffsetKind,
+    kind: OffsetKind<'_>,
     size: &ResultSize,
 ) -> SourceResult<Vec<(String, GroupResult)>> {
     let mut results = Vec::with_capacity(groups.len());
@@ -112,6 +116,10 @@ async fn offsets_at(
         let found = match kind {
             OffsetKind::Committed { require_stable } => {
                 let request = requests::offset_fetch(chunk, require_stable);
+                brokers.call(address, &request, responses::offset_fetch).await?
+            }
+            OffsetKind::StableIn(_) => {
+                let request = requests::offset_fetch(chunk, true);
                 brokers.call(address, &request, responses::offset_fetch).await?
             }
             OffsetKind::Share => {
@@ -124,7 +132,7 @@ async fn offsets_at(
             let offsets = match found.remove(group) {
                 // The group was deleted after it was listed.
                 Some(Err(errors::GROUP_ID_NOT_FOUND)) => Ok(Vec::new()),
-                found => item(READ_OFFSETS, found).and_then(|topics| flatten(topics, size)),
+                found => item(READ_OFFSETS, found).and_then(|topics| flatten(topics, kind, size)),
             };
             results.push((group.clone(), offsets));
         }
@@ -132,9 +140,11 @@ async fn offsets_at(
     Ok(results)
 }
 
-fn flatten(topics: Offsets, size: &ResultSize) -> GroupResult {
+fn flatten(topics: Offsets, kind: OffsetKind<'_>, size: &ResultSize) -> GroupResult {
     let mut offsets = Vec::new();
     for (topic, partitions) in topics {
+        let may_be_unstable =
+            matches!(kind, OffsetKind::StableIn(stable) if !stable.contains(&topic));
         for (partition, result) in partitions {
             match result {
                 Ok((Some(offset), metadata)) => {
@@ -144,6 +154,7 @@ fn flatten(topics: Offsets, size: &ResultSize) -> GroupResult {
                 // A group may also have offsets in topics that cannot be mirrored.
                 Ok((None, _))
                 | Err(errors::UNKNOWN_TOPIC_OR_PARTITION | errors::TOPIC_AUTHORIZATION_FAILED) => {}
+                Err(errors::UNSTABLE_OFFSET_COMMIT) if may_be_unstable => {}
                 Err(code) => return Err(failures::from_code(READ_OFFSETS, code)),
             }
         }

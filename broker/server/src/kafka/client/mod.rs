@@ -7,6 +7,7 @@ mod connection;
 mod failures;
 mod fetch;
 mod groups;
+mod inventory;
 mod requests;
 mod responses;
 mod sasl;
@@ -15,10 +16,11 @@ mod session;
 mod tests;
 mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use highwater_proto::internal::SourceInventory;
 use highwater_proto::typed::excerpt;
 
 use self::brokers::Brokers;
@@ -29,9 +31,9 @@ use super::wire::{ProtocolError, Reader};
 use crate::config::{MirrorSource, MirrorsSection};
 use crate::env::{Clock, Tasks};
 use crate::mirrors::source::{
-    BrokerId, FetchConnection, GroupOffset, LogBound, SourceCall, SourceCluster, SourceError,
-    SourceErrorKind, SourceGroup, SourceMetadata, SourceResult, SourceSetting, Sources,
-    TopicPartition,
+    BrokerId, FetchConnection, GroupOffset, InventoryPart, LogBound, SourceCall, SourceCluster,
+    SourceError, SourceErrorKind, SourceGroup, SourceMetadata, SourceResult, SourceSetting,
+    Sources, TopicPartition,
 };
 use crate::net::{CachingResolver, ConnectionLimiter};
 
@@ -111,12 +113,24 @@ impl SourceCluster for KafkaSource {
         Box::pin(groups::queues(&self.0))
     }
 
+    fn inventory(&self, part: InventoryPart) -> SourceCall<'_, Option<SourceInventory>> {
+        Box::pin(inventory::read(&self.0, part))
+    }
+
     fn committed_offsets<'a>(
         &'a self,
         names: &'a [String],
         require_stable: bool,
     ) -> SourceCall<'a, Vec<SourceResult<Vec<GroupOffset>>>> {
         Box::pin(groups::offsets(&self.0, names, OffsetKind::Committed { require_stable }))
+    }
+
+    fn stable_offsets<'a>(
+        &'a self,
+        names: &'a [String],
+        topics: &'a BTreeSet<String>,
+    ) -> SourceCall<'a, Vec<SourceResult<Vec<GroupOffset>>>> {
+        Box::pin(groups::offsets(&self.0, names, OffsetKind::StableIn(topics)))
     }
 
     fn share_offsets<'a>(

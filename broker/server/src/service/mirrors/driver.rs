@@ -13,6 +13,7 @@ use super::MirrorService;
 use super::target::ClusterTarget;
 use crate::backoff::Backoff;
 use crate::cluster::{MirrorState, MirrorStop, MirrorView, TopicPatterns};
+use crate::env::Clock;
 use crate::error::{BrokerError, MirrorErrorKind};
 use crate::mirrors::{Controller, Promotion, Verdict};
 
@@ -22,11 +23,14 @@ const TICK: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
 /// How long a promotion watches the source for new records, unless rounds are more frequent.
 const QUIET_PERIOD_MAX: Duration = Duration::from_secs(1);
+/// The longest that a promotion waits for the next record of a slow producer.
+const WATCH_MAX: Duration = Duration::from_secs(60);
 
 /// One mirror's controller, with the timers that drive it.
 pub(super) struct Driver {
     mirror: Arc<MirrorView>,
     interval: Duration,
+    clock: Arc<dyn Clock>,
     /// A promotion holds this lock throughout, and runs the rounds itself.
     controller: tokio::sync::Mutex<Controller>,
     /// Kept separately, so that a description never waits for the source.
@@ -84,8 +88,9 @@ impl Driver {
         let interval = Duration::from_millis(service.config.mirrors.sync_interval_ms);
         let target = ClusterTarget { service: Arc::clone(service), mirror: Arc::clone(mirror) };
         let (sources, clock) = (Arc::clone(&service.sources), Arc::clone(&service.clock));
-        let controller = Controller::new(sources, Arc::new(target), clock, interval).into();
-        Self { mirror: Arc::clone(mirror), interval, controller, status: Mutex::default(), stopped }
+        let controller = Controller::new(sources, Arc::new(target), Arc::clone(&clock), interval);
+        let (mirror, controller) = (Arc::clone(mirror), controller.into());
+        Self { mirror, interval, clock, controller, status: Mutex::default(), stopped }
     }
 
     async fn run(self: Arc<Self>, service: Arc<MirrorService>) {
@@ -167,6 +172,18 @@ impl Driver {
         }
     }
 
+    /// Compares the clusters now, and returns a ticket for the leaders' comparisons.
+    pub(super) async fn refresh(&self, wait: Duration) -> Result<Option<u64>, BrokerError> {
+        let refresh = async {
+            let mut controller = self.controller.lock().await;
+            let ticket = controller.refresh().await;
+            self.publish(&controller);
+            ticket
+        };
+        let why = "the source did not respond in time";
+        timeout(wait, refresh).await.map_err(|_| BrokerError::NotReady { why: why.into() })
+    }
+
     /// Returns the command that promotes the selected topics, or within `wait` why there is none.
     pub(super) async fn prepare_promotion(
         &self,
@@ -174,7 +191,9 @@ impl Driver {
         wait: Duration,
     ) -> Result<MirrorStop, BrokerError> {
         let mut why = None;
-        let promotion = Promotion::new(patterns, self.interval.min(QUIET_PERIOD_MAX));
+        // The other half of the time is for the final round.
+        let promotion = Promotion::new(patterns, self.interval.min(QUIET_PERIOD_MAX))
+            .watching_until(self.clock.monotonic() + WATCH_MAX.min(wait / 2));
         let stop = tokio::select! {
             () = self.stopped.cancelled() => return Err(BrokerError::NotLeader { leader: None }),
             () = sleep(wait) => None,

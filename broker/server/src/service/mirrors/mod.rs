@@ -1,10 +1,13 @@
 //! Administers mirrors from any node. Their controllers run on the metadata leader.
 
 mod driver;
+mod inspection;
+mod inventory;
 mod routing;
 mod schemas;
 mod switch;
 mod target;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,8 +34,9 @@ use crate::groups::Groups;
 use crate::metrics::Metrics;
 use crate::mirrors::copy::Copier;
 use crate::mirrors::source::Sources;
-use crate::mirrors::target::{LocalMirror, LocalTopic, concurrently, partition_calls};
+use crate::mirrors::target::{LocalMirror, concurrently};
 use crate::queues::Queues;
+use crate::schedules::Schedules;
 
 /// How long a new mirror's source may take to respond. The CLI waits for 5 s by default.
 const SOURCE_CHECK_MAX: Duration = Duration::from_secs(4);
@@ -51,6 +55,7 @@ pub(crate) struct MirrorService {
     config: Arc<Config>,
     groups: Groups,
     queues: Queues,
+    schedules: Arc<Schedules>,
     authorizer: Arc<Authorizer>,
     queue_service: Arc<QueueService>,
     sources: Arc<dyn Sources>,
@@ -72,6 +77,7 @@ impl MirrorService {
             config: Arc::clone(&shared.config),
             groups: shared.groups.clone(),
             queues: shared.queues.clone(),
+            schedules: Arc::clone(&shared.schedules),
             authorizer: Arc::clone(&shared.authorizer),
             queue_service: Arc::clone(queue_service),
             sources: Arc::clone(mirror_sources),
@@ -100,7 +106,8 @@ impl MirrorService {
         self.audit(principal, name, "created", Some(&patterns));
         let mirror = self.find(name)?.mirror;
         _ = tokio::time::timeout(self.until(respond_at), self.await_discovery(&mirror)).await;
-        Ok(self.describe_unchecked(self.current(&mirror)).await)
+        let gathered = self.gather(self.current(&mirror), None, None).await;
+        Ok(crate::mirrors::describe_new(&gathered.evidence()))
     }
 
     /// Validates a new mirror. Returns its patterns, the cluster ID of its source, and whether it
@@ -220,12 +227,7 @@ impl MirrorService {
     }
 
     async fn describe_unchecked(&self, local: LocalMirror) -> v1::Mirror {
-        let topics: Vec<&LocalTopic> = local.topics.values().collect();
-        let (status, reports) = futures::join!(
-            self.controller_status(&local.mirror).boxed(),
-            self.call_partitions(partition_calls(&topics, None), DESCRIBE_WAIT_MAX).boxed()
-        );
-        crate::mirrors::describe(&local, status, &reports, self.clock.wall_ms())
+        crate::mirrors::describe(&self.gather(local, None, None).await.evidence())
     }
 
     fn find(&self, name: &str) -> Result<LocalMirror, BrokerError> {
@@ -245,7 +247,7 @@ impl MirrorService {
         self.find(&mirror.name).ok().filter(|it| it.mirror.id == mirror.id).unwrap_or_else(|| {
             let deleted =
                 MirrorView { is_discovering: false, copies_schemas: false, ..mirror.clone() };
-            LocalMirror { mirror: Arc::new(deleted), topics: BTreeMap::new() }
+            LocalMirror { mirror: Arc::new(deleted), topics: BTreeMap::new(), can_record: false }
         })
     }
 

@@ -10,19 +10,18 @@ use highwater_proto::internal::{
     CallMirrorRequest, CallMirrorResponse, MirrorControllerStatus, MirrorPartitionCall,
     MirrorPartitionCalls, MirrorPartitionReport, MirroredFloor,
 };
-use highwater_proto::v1::{self, position::At};
 
 use super::switch::selection;
 use super::{DESCRIBE_WAIT_MAX, MirrorService};
 use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, within};
-use crate::cluster::{MirrorState, MirrorView, NodeId, group_by_node};
+use crate::cluster::{GroupId, MirrorState, MirrorView, NodeId, group_by_node};
 use crate::error::BrokerError;
 use crate::mirrors::target::{Reports, concurrently, partition_report};
+use crate::service::CallError;
 use crate::service::error::{from_peer, invalid};
-use crate::service::{CallError, wire_offset};
 
 /// The most partitions in one request, which keeps its response small.
-const REQUEST_PARTITIONS_MAX: usize = 2_000;
+pub(super) const REQUEST_PARTITIONS_MAX: usize = 2_000;
 
 impl MirrorService {
     pub(super) fn call_node(
@@ -63,16 +62,19 @@ impl MirrorService {
         within(DESCRIBE_WAIT_MAX, self.node.retry_at_leader(attempt)).await.ok()?.status
     }
 
+    pub(super) fn live_leader_or_self(&self, raft_group: GroupId) -> NodeId {
+        let leader = self.node.leader_of(raft_group).filter(|leader| self.node.is_alive(*leader));
+        leader.unwrap_or(self.node.id())
+    }
+
     /// Calls each partition's leader once, and returns the reports that arrive in time.
     pub(super) async fn call_partitions(
         &self,
         calls: Vec<MirrorPartitionCall>,
         timeout: Duration,
     ) -> Reports {
-        let routed = calls.into_iter().map(|call| {
-            let leader = self.node.leader_of(call.raft_group).filter(|it| self.node.is_alive(*it));
-            (leader.unwrap_or(self.node.id()), call)
-        });
+        let routed =
+            calls.into_iter().map(|call| (self.live_leader_or_self(call.raft_group), call));
         let mut requests = Vec::new();
         for (leader, calls) in group_by_node(routed) {
             for chunk in calls.chunks(REQUEST_PARTITIONS_MAX) {
@@ -113,6 +115,12 @@ impl MirrorService {
                     }
                 }
             }
+            Request::Refresh(_) => {
+                let (driver, wait) = (self.driver(call.mirror_id)?, call.wait_ms.into());
+                response.ticket = driver.refresh(Duration::from_millis(wait)).boxed().await?;
+            }
+            Request::ReadLetters(_) => response.letters = self.read_letters_here().boxed().await,
+            Request::StoreLetters(list) => self.store_letters_here(list.letters).boxed().await?,
             Request::Offsets(offsets) => {
                 response.kept_offsets = self.groups.store_mirrored(offsets).boxed().await?;
             }
@@ -130,15 +138,15 @@ impl MirrorService {
         let state = view.mirrors.topic(&topic.name).ok_or_else(changed)?.state;
         let (_, handle) = self.node.route(&topic.name, &topic.id, partition)?;
         match (change, state) {
-            (None, _) => {}
+            (None | Some(Change::Inspect(_)), _) => {}
+            (Some(Change::Compare(ticket)), _) => self.copier.compare(raft_group, ticket),
             (Some(Change::TrimTo(offset)), MirrorState::Mirroring) => {
                 handle.trim_mirrored(offset).await?;
             }
             (Some(Change::Floor(MirroredFloor { queue_id, offset })), MirrorState::Mirroring) => {
                 let queue = view.queues.of_topic(&topic.id).iter().find(|it| it.id == queue_id);
                 let queue = self.queues.partition(queue.ok_or_else(changed)?, partition)?;
-                let at = Some(At::Offset(wire_offset(offset.max(handle.log_start_offset()))));
-                queue.seek(&v1::Position { at }).boxed().await?;
+                queue.follow_floor(offset.max(handle.log_start_offset())).boxed().await?;
             }
             (Some(Change::Stop(_)), MirrorState::Stopping | MirrorState::Stopped) => {
                 handle.stop_mirror().await?;
@@ -147,11 +155,14 @@ impl MirrorService {
         }
         let committed = handle.log_start_offset()..handle.high_watermark();
         let status = handle.mirror_status().await?;
-        Ok(partition_report(
-            committed,
-            status,
-            self.copier.progress(raft_group).unwrap_or_default(),
-        ))
+        let progress = self.copier.progress(raft_group).unwrap_or_default();
+        let mut report = partition_report(committed, status, progress);
+        if matches!(change, Some(Change::Inspect(_) | Change::Stop(_)))
+            && state != MirrorState::Stopped
+        {
+            report.inspection = Some(self.inspect(topic, &handle, report.end_offset).boxed().await);
+        }
+        Ok(report)
     }
 }
 

@@ -8,16 +8,17 @@ use std::time::Duration;
 use futures::FutureExt;
 use highwater_proto::internal::call_mirror_request::Request;
 use highwater_proto::internal::mirror_partition_call::Change;
+use highwater_proto::internal::{FinishMirroredTopics, SuspendedSetting};
 use highwater_proto::v1;
 use tokio::time::sleep;
 
 use super::{MirrorService, RETRY_INTERVAL};
 use crate::access::Principal;
 use crate::cluster::forwarding::{Deadline, REQUEST_TIMEOUT, RetryMode, within};
-use crate::cluster::{MirrorState, MirrorStop, MirrorView, TopicPatterns};
-use crate::error::BrokerError;
-use crate::mirrors::age_ms;
+use crate::cluster::{MirrorState, MirrorView, TopicPatterns};
+use crate::error::{BrokerError, MirrorErrorKind};
 use crate::mirrors::target::{LocalMirror, partition_calls};
+use crate::mirrors::{age_ms, destructive_settings, problems, verify};
 use crate::service::CallError;
 use crate::service::error::invalid;
 
@@ -32,26 +33,27 @@ pub(super) fn selection(patterns: Vec<String>) -> Result<Option<TopicPatterns>, 
     (!patterns.is_empty()).then(|| TopicPatterns::new(patterns)).transpose()
 }
 
-/// Returns the IDs of the selected topics that have not begun to stop, or `None` if the switch has
-/// already been decided.
-fn undecided(
+/// Fails if a pattern selects nothing.
+pub(super) fn check_selection(
     local: &LocalMirror,
     patterns: Option<&TopicPatterns>,
-) -> Result<Option<Vec<String>>, BrokerError> {
+) -> Result<(), BrokerError> {
     // After a typing error, an operator would move clients to a topic that is still read-only.
-    for pattern in patterns.map_or(&[][..], TopicPatterns::as_slice) {
+    for pattern in patterns.into_iter().flat_map(TopicPatterns::inclusions) {
         let matcher = TopicPatterns::new(vec![pattern.clone()])?;
         if !local.topics.keys().any(|name| matcher.matches(name)) {
             let why = format!("'{pattern}' matches no topic of mirror '{}'", local.mirror.name);
             return Err(invalid("patterns", why));
         }
     }
-    let topics = local.topics.values().filter(|topic| {
-        topic.mirrored.state < MirrorState::Stopping
-            && patterns.is_none_or(|it| it.matches(&topic.view.name))
-    });
-    let ids: Vec<String> = topics.map(|topic| topic.view.id.clone()).collect();
-    Ok((!ids.is_empty() || (patterns.is_none() && local.mirror.is_discovering)).then_some(ids))
+    Ok(())
+}
+
+/// Whether a switch would change anything.
+fn is_undecided(local: &LocalMirror, patterns: Option<&TopicPatterns>) -> bool {
+    let mut unswitched = local.topics.values().filter(|topic| !topic.is_switched());
+    unswitched.any(|topic| patterns.is_none_or(|it| it.matches(&topic.view.name)))
+        || (patterns.is_none() && local.mirror.is_discovering)
 }
 
 impl MirrorService {
@@ -67,23 +69,45 @@ impl MirrorService {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let selected = selection(patterns.clone())?;
         let local = self.find_latest(name).await?;
-        if undecided(&local, selected.as_ref())?.is_some() {
-            let request = v1::PromoteMirrorRequest { name: name.to_owned(), patterns };
-            let attempt = || {
-                let request = Request::PreparePromotion(request.clone());
-                self.call_controller(&local.mirror, request, self.until(decide_by))
-            };
-            let mode = RetryMode::LongPoll("the mirror's controller");
-            let mut retries = self.node.retries(mode, Some(Deadline::at(&*self.clock, decide_by)));
-            let stop =
-                retries.run(attempt).await?.stop.ok_or_else(|| invalid("stop", "is missing"))?;
-            node.stop_mirror(&local.mirror, stop).await?;
-            self.audit(principal, name, "promoted", selected.as_ref());
+        check_selection(&local, selected.as_ref())?;
+        if !is_undecided(&local, selected.as_ref()) {
+            let repeated = self.promote_again(&local.mirror, selected.as_ref(), finish_by);
+            return Ok(repeated.boxed().await?);
         }
+        let request = v1::PromoteMirrorRequest { name: name.to_owned(), patterns };
+        let attempt = || {
+            let request = Request::PreparePromotion(request.clone());
+            self.call_controller(&local.mirror, request, self.until(decide_by))
+        };
+        let mode = RetryMode::LongPoll("the mirror's controller");
+        let mut retries = self.node.retries(mode, Some(Deadline::at(&*self.clock, decide_by)));
+        let stop = retries.run(attempt).await?.stop.ok_or_else(|| invalid("stop", "is missing"))?;
+        node.stop_mirror(&local.mirror, stop).await?;
+        self.audit(principal, name, "promoted", selected.as_ref());
         Ok(self.await_writable(&local.mirror, finish_by).boxed().await?)
     }
 
-    /// Stops topics where they are, without contacting the source.
+    /// Waits for topics that have already begun to stop, and succeeds if they lack nothing.
+    async fn promote_again(
+        &self,
+        mirror: &MirrorView,
+        patterns: Option<&TopicPatterns>,
+        deadline: Duration,
+    ) -> Result<v1::Mirror, BrokerError> {
+        self.await_writable(mirror, deadline).await?;
+        let gathered = self.gather_again(mirror, patterns, self.until(deadline) / 2).await;
+        let verification = verify(&gathered.evidence(), patterns);
+        match verification.findings.iter().find(|finding| finding.is_blocking) {
+            None => Ok(self.describe_unchecked(self.current(mirror)).await),
+            Some(finding) => Err(MirrorErrorKind::PromoteRefused.error(format!(
+                "mirror '{}' has already stopped, and cannot copy more: {}; its topics stay \
+                 writable, so publish here what they still need",
+                mirror.name, finding.text
+            ))),
+        }
+    }
+
+    /// Stops topics where they are, without contacting the source, and records what they lack.
     pub(crate) async fn failover(
         &self,
         principal: &Principal,
@@ -95,16 +119,23 @@ impl MirrorService {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let selected = selection(patterns)?;
         let local = self.find_latest(name).await?;
-        let Some(topic_ids) = undecided(&local, selected.as_ref())? else {
+        check_selection(&local, selected.as_ref())?;
+        if !is_undecided(&local, selected.as_ref()) {
             return Ok(self.await_writable(&local.mirror, finish_by).boxed().await?);
-        };
-        let status = self.controller_status(&local.mirror).await.unwrap_or_default();
-        let recovery_point_ms = status.recovery_point_ms.max(local.mirror.recovery_point_ms);
-        let is_whole = selected.is_none();
-        let stop = MirrorStop { topic_ids, is_failover: true, is_whole, recovery_point_ms };
+        }
+        // Below feature level 8, only this response can report what the switch finds.
+        let inspect = (!local.can_record).then_some(Change::Inspect(true));
+        let gathered = self.gather(local.clone(), selected.as_ref(), inspect).boxed().await;
+        let stop = gathered.evidence().failover(selected.as_ref());
+        let recovery_point_ms = stop.recovery_point_ms;
         node.stop_mirror(&local.mirror, stop).await?;
         self.audit(principal, name, "failed over", selected.as_ref());
-        let described = self.await_writable(&local.mirror, finish_by).boxed().await?;
+        let mut described = self.await_writable(&local.mirror, finish_by).boxed().await?;
+        if !local.can_record {
+            let mut found = problems(verify(&gathered.evidence(), selected.as_ref()));
+            found.retain(|problem| described.problems.iter().all(|it| it.text != problem.text));
+            described.problems.extend(found);
+        }
         // Later rounds of the remaining topics do not cover these.
         let recovery_point_age_ms = recovery_point_ms.map(|it| age_ms(it, self.clock.wall_ms()));
         Ok(v1::Mirror { recovery_point_ms, recovery_point_age_ms, ..described })
@@ -146,15 +177,28 @@ impl MirrorService {
         let topics = local.topics_in(MirrorState::Stopping);
         let calls = partition_calls(&topics, Some(Change::Stop(true)));
         let reports = self.call_partitions(calls, REQUEST_TIMEOUT).await;
-        let (mut stopped, mut unfinished) = (Vec::new(), None);
+        let (mut finish, mut unfinished) = (FinishMirroredTopics::default(), None);
         for topic in topics {
             match topic.partitions().find(|(_, raft_group)| !reports.contains_key(raft_group)) {
                 Some((index, _)) => unfinished = Some((index, &topic.view.name)),
-                None => stopped.push(topic.view.id.clone()),
+                None => {
+                    finish.topic_ids.push(topic.view.id.clone());
+                    if local.can_record {
+                        finish.suspended.extend(destructive_settings(topic, &reports));
+                    }
+                }
             }
         }
-        if !stopped.is_empty() {
-            self.node.finish_mirrored_topics(mirror, stopped).await?;
+        for SuspendedSetting { topic, key, value, .. } in &finish.suspended {
+            tracing::warn!(
+                topic,
+                key,
+                value,
+                "suspending a setting that would delete copied events"
+            );
+        }
+        if !finish.topic_ids.is_empty() {
+            self.node.finish_mirrored_topics(mirror, finish).await?;
         }
         if local.mirror.copies_schemas && !local.mirror.is_discovering {
             if local.mirror.has_failed_over {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use highwater_proto::internal::call_mirror_request::Request;
 use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{MirrorPartitionCall, MirroredFloor, MirroredOffsets};
+use highwater_proto::internal::{
+    MirrorPartitionCall, MirroredFloor, MirroredLetters, MirroredOffsets,
+};
 use highwater_proto::v1::{self, position};
 
 use super::MirrorService;
@@ -58,6 +60,7 @@ impl Target for ClusterTarget {
                     node.fail_mirrored_topic(&topic, &why).await
                 }
                 MetadataChange::SaveRecoveryPoint(ms) => node.save_recovery_point(mirror, ms).await,
+                MetadataChange::SaveSurvey(survey) => node.save_mirror_survey(mirror, survey).await,
             };
             changed.map_err(target_error)
         })
@@ -128,6 +131,10 @@ impl Target for ClusterTarget {
             }
             Ok(())
         })
+    }
+
+    fn store_letters(&self, letters: Vec<MirroredLetters>) -> BoxFuture<'_, TargetResult<()>> {
+        Box::pin(async move { self.service.store_letters(letters).await.map_err(target_error) })
     }
 
     fn import_schemas(&self) -> BoxFuture<'_, Vec<v1::MirrorProblem>> {

@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use highwater_proto::v1;
-use highwater_proto::views::mirror::Mirror;
+use highwater_proto::views::mirror::{Mirror, MirrorVerification};
 use serde::{Deserialize, Serialize};
 
 use super::{MIRRORS_PATH, duration_parameter, query};
@@ -106,7 +106,9 @@ pub(super) async fn promote(
     request: Request,
 ) -> Result<Response, HttpError> {
     let (patterns, timeout) = read_stop(&web, request).await?;
-    Ok(respond(web.service.mirrors().promote(&caller.principal, &name, patterns, timeout).await?))
+    let promoted =
+        web.service.mirrors().promote(&caller.principal, &name, patterns.clone(), timeout);
+    Ok(respond_verified(&web, &caller, promoted.await?, patterns).await)
 }
 
 pub(super) async fn failover(
@@ -116,7 +118,39 @@ pub(super) async fn failover(
     request: Request,
 ) -> Result<Response, HttpError> {
     let (patterns, timeout) = read_stop(&web, request).await?;
-    Ok(respond(web.service.mirrors().failover(&caller.principal, &name, patterns, timeout).await?))
+    let stopped =
+        web.service.mirrors().failover(&caller.principal, &name, patterns.clone(), timeout);
+    Ok(respond_verified(&web, &caller, stopped.await?, patterns).await)
+}
+
+/// Responds to a switch. It has succeeded even if its verification cannot be read back.
+async fn respond_verified(
+    web: &Web,
+    caller: &Caller,
+    mirror: v1::Mirror,
+    patterns: Vec<String>,
+) -> Response {
+    let (mut mirror, use_latest) = (Mirror::from(mirror), true);
+    let mirrors = web.service.mirrors();
+    let verified =
+        mirrors.verify(&caller.principal, &mirror.name, patterns, use_latest, None).await;
+    mirror.verification = verified.ok().map(MirrorVerification::from);
+    Json(mirror).into_response()
+}
+
+pub(super) async fn verify(
+    State(web): State<Arc<Web>>,
+    PathParams(name): PathParams<String>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let parameters = Parameters::read(query(&uri), &["patterns", "timeout"])?;
+    let timeout = duration_parameter(&parameters, "timeout")?;
+    let patterns = parameters.text("patterns").into_iter().flat_map(|list| list.split(','));
+    let (patterns, use_latest) = (patterns.map(str::to_owned).collect(), false);
+    let verified =
+        web.service.mirrors().verify(&caller.principal, &name, patterns, use_latest, timeout);
+    Ok(Json(MirrorVerification::from(verified.await?)).into_response())
 }
 
 /// Reads the patterns and the timeout of a promotion or a failover.

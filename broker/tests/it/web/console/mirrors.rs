@@ -51,6 +51,7 @@ async fn console_offers_no_writes_until_a_topic_is_switched_over() {
 
     site.submit("/mirrors/old/failover", "confirmed=true&topics=").await;
     assert!(site.page(&path).await.contains("Copying has stopped"));
+    wait_for(&site, &path, "shop.orders' was failed over").await;
     let list = site.submit("/mirrors/old/delete", "confirmed=true").await;
     assert!(site.page(&list).await.contains("No mirrors"));
 }
@@ -75,9 +76,15 @@ async fn http_api_manages_a_mirror() {
         assert_eq!(site.send_json(method, path, &body).await.reason(), (code, reason.to_owned()));
     }
 
+    until("a verification that allows the promotion", || async {
+        let verified = site.page_of("/v1/mirrors/old/verification?patterns=shop.orders").await;
+        verified["can_promote"] == true && verified["result"] == "complete"
+    })
+    .await;
     let promoted =
         site.send_json("POST", "/v1/mirrors/old/promote?timeout=30s", &json!({})).await.json();
     assert_eq!(promoted["state"], "stopped", "{promoted}");
     assert_eq!(promoted["topics"][0]["partitions"][0]["end_offset"], 1);
+    assert_eq!(promoted["verification"]["can_promote"], true, "{promoted}");
     assert_eq!(site.send_request("DELETE", MIRROR, "", "").await.code, 204);
 }

@@ -1,8 +1,8 @@
 //! Tests of mirrors and tiering in the metadata. Every command is followed by a snapshot's restore.
 
 use highwater_proto::internal::{
-    AddPartitions, DeleteTopic, FinishMirroredTopics, PartitionPlacement, RecordRecovery,
-    SetMirrorPatterns, UpdateTopic,
+    AddPartitions, DeleteTopic, FinishMirroredTopics, MirrorSurvey, MirrorSwitch,
+    PartitionPlacement, RecordRecovery, SetMirrorPatterns, SuspendedSetting, UpdateTopic,
 };
 use prost::Message;
 
@@ -141,7 +141,43 @@ fn failover() -> Change {
 }
 
 fn finish(ids: &[&str]) -> Change {
-    Change::Finish(FinishMirroredTopics { topic_ids: strings(ids) })
+    Change::Finish(FinishMirroredTopics { topic_ids: strings(ids), suspended: Vec::new() })
+}
+
+#[test]
+fn switch_is_recorded_once_and_suspends_settings_as_its_topics_open() {
+    let mut cluster = Cluster::new();
+    cluster.machine.state.feature_level = crate::cluster::MIRROR_RECORDS_LEVEL;
+    cluster.by_mirror(set("m.a", ("retention.bytes", "5")), "");
+    let survey = MirrorSurvey { topics: strings(&["m.a"]), ..Default::default() };
+    cluster.change(Change::Survey(survey.clone()), "");
+    let stop = StopMirroredTopics {
+        topic_ids: strings(&["m.a"]),
+        record: Some(MirrorSwitch::default()),
+        ..Default::default()
+    };
+    let suspended = ["m.a", "m.b"].map(|name| SuspendedSetting {
+        topic: name.into(),
+        topic_id: name.into(),
+        key: "retention.bytes".into(),
+        replacement: "-1".into(),
+        ..Default::default()
+    });
+    let topic_ids = strings(&["m.a", "m.b"]);
+    let finish = FinishMirroredTopics { topic_ids, suspended: suspended.into() };
+    let limits = |cluster: &Cluster| {
+        let config = |name| &cluster.state().topics.get(name).unwrap().config;
+        ["m.a", "m.b"].map(|name| config(name).get("retention.bytes").cloned())
+    };
+    for expected in ["-1", "7"] {
+        cluster.change(Change::Stop(stop.clone()), "");
+        cluster.change(Change::Finish(finish.clone()), "");
+        assert_eq!(limits(&cluster), [Some(expected.to_owned()), None]);
+        cluster.by_user(set("m.a", ("retention.bytes", "7")), "");
+    }
+    let mirror = cluster.mirror();
+    assert_eq!((mirror.switches.len(), mirror.suspended.len()), (1, 1));
+    assert_eq!(mirror.survey.as_deref(), Some(&survey));
 }
 
 #[test]

@@ -1,11 +1,15 @@
 //! What needs attention in mirrors. None of it makes the cluster unhealthy, because a source's
 //! outage must not hold up maintenance here.
 
+use std::collections::BTreeSet;
+
+use futures::FutureExt;
 use highwater_proto::quantity::format_duration;
 use highwater_proto::v1;
 
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
+use crate::mirrors::FindingKind;
 use crate::service::inspection::finding::{Count, Finding, Kind};
 use crate::service::inspection::{InspectionService, in_time};
 
@@ -19,14 +23,14 @@ impl InspectionService {
         {
             return Vec::new();
         }
-        match in_time(self.mirrors.list(principal)).await {
-            Some(listed) => listed.mirrors.iter().flat_map(findings).collect(),
+        match in_time(self.mirrors.verify_all().map(Ok::<_, ()>)).await {
+            Some(all) => all.iter().flat_map(|(mirror, found)| findings(mirror, found)).collect(),
             None => vec![Finding::unchecked(Resource::Cluster, "mirrors")],
         }
     }
 }
 
-fn findings(mirror: &v1::Mirror) -> Vec<Finding> {
+fn findings(mirror: &v1::Mirror, verification: &v1::MirrorVerification) -> Vec<Finding> {
     let finding = |kind, predicate: &str| {
         Finding::new(kind, Resource::Cluster, format!("mirror '{}' {predicate}", mirror.name))
             .named("mirror", &mirror.name)
@@ -48,18 +52,30 @@ fn findings(mirror: &v1::Mirror) -> Vec<Finding> {
             Some(_) => {}
         }
     }
-    let uncopied = mirror.problems.iter().filter(|it| it.is_blocking && it.resource == "topic");
-    for problem in uncopied.filter(|_| mirror.is_stopped()) {
-        let predicate = format!("has stopped without the source's topic '{}'", problem.name);
-        if mirror.topics.iter().all(|it| it.name != problem.name) {
-            findings.push(finding(Kind::UnmirroredOffsets, &predicate));
-        }
-    }
     let stopped = mirror.topics.iter().filter(|it| it.state() == v1::MirroredTopicState::Stopped);
-    let unmirrored: Count = stopped.map(|it| Count::from(it.unmirrored_offsets)).sum();
+    let stopped: BTreeSet<&String> = stopped.map(|topic| &topic.name).collect();
+    let mut unmirrored = Count::new(0, !verification.is_current);
+    for found in &verification.findings {
+        let has_stopped = mirror.is_stopped()
+            || (!found.topics.is_empty() && found.topics.iter().all(|it| stopped.contains(it)));
+        let (kind, state) = match FindingKind::of(found) {
+            FindingKind::UnmirroredOffsets => {
+                unmirrored.known = unmirrored.known.saturating_add(found.count.unwrap_or(0));
+                continue;
+            }
+            FindingKind::RetentionSuspended => (Kind::RetentionSuspended, "has changed a setting"),
+            FindingKind::CopyIncomplete if !has_stopped && mirror.recovery_point_ms.is_some() => {
+                (Kind::MirrorBehind, "is behind")
+            }
+            kind if has_stopped && is_left_behind(kind) => {
+                (Kind::UnmirroredOffsets, "is incomplete")
+            }
+            _ => continue,
+        };
+        findings.push(finding(kind, &format!("{state}: {}", found.text)));
+    }
     if unmirrored.known > 0 {
-        let predicate =
-            format!("has stopped without {} that the source has", unmirrored.of("offset"));
+        let predicate = format!("has stopped without {} of the source", unmirrored.of("offset"));
         findings.push(finding(Kind::UnmirroredOffsets, &predicate).count(unmirrored));
     }
     let skipped: Count = mirror.topics.iter().map(|it| Count::new(it.skipped_offsets, false)).sum();
@@ -71,12 +87,28 @@ fn findings(mirror: &v1::Mirror) -> Vec<Finding> {
     findings
 }
 
+/// Whether such a finding about a stopped topic means that only the source has something.
+fn is_left_behind(kind: FindingKind) -> bool {
+    use FindingKind::{CopyIncomplete, DeadLetters, PendingSchedules};
+    kind.lacks_events() || matches!(kind, CopyIncomplete | DeadLetters | PendingSchedules)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn kinds(mirror: &v1::Mirror) -> Vec<Kind> {
-        findings(mirror).iter().map(|it| it.kind).collect()
+        kinds_with(mirror, &[])
+    }
+
+    fn kinds_with(mirror: &v1::Mirror, found: &[&str]) -> Vec<Kind> {
+        let mut verification = v1::MirrorVerification::default();
+        for kind in found {
+            let mut finding = v1::MirrorFinding::default();
+            (finding.kind, finding.count) = ((*kind).to_owned(), Some(3));
+            verification.findings.push(finding);
+        }
+        findings(mirror, &verification).iter().map(|it| it.kind).collect()
     }
 
     #[test]
@@ -87,6 +119,10 @@ mod tests {
         (mirror.recovery_point_ms, mirror.recovery_point_age_ms) = (Some(1), Some(1));
         mirror.problems.push(v1::MirrorProblem::default());
         assert!(kinds(&mirror).is_empty());
+        assert_eq!(
+            kinds_with(&mirror, &["copy_incomplete", "pending_schedules"]),
+            [Kind::MirrorBehind]
+        );
 
         mirror.problems[0].is_blocking = true;
         mirror.recovery_point_age_ms = Some(RECOVERY_POINT_AGE_MS_MAX);
@@ -97,11 +133,16 @@ mod tests {
         mirror.is_discovering = false;
         assert!(kinds(&mirror).is_empty());
 
-        (mirror.topics[0].unmirrored_offsets, mirror.topics[0].skipped_offsets) = (Some(3), 1);
-        assert_eq!(kinds(&mirror), [Kind::UnmirroredOffsets, Kind::SkippedOffsets]);
+        assert!(kinds_with(&mirror, &["failed_over", "source_unreadable"]).is_empty());
+
+        mirror.topics[0].skipped_offsets = 1;
+        let expected = [Kind::UnmirroredOffsets, Kind::SkippedOffsets];
+        assert_eq!(kinds_with(&mirror, &["unmirrored_offsets"]), expected);
 
         mirror.topics.clear();
-        mirror.problems[0].resource = "topic".into();
-        assert_eq!(kinds(&mirror), [Kind::UnmirroredOffsets]);
+        for kind in ["topic_not_copied", "topic_recreated", "copy_incomplete", "dead_letters"] {
+            assert_eq!(kinds_with(&mirror, &[kind]), [Kind::UnmirroredOffsets], "{kind}");
+        }
+        assert_eq!(kinds_with(&mirror, &["retention_suspended"]), [Kind::RetentionSuspended]);
     }
 }

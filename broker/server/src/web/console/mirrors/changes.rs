@@ -9,7 +9,7 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::patterns;
+use super::{patterns, verification};
 use crate::service::Action;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -21,6 +21,8 @@ use crate::web::http_error::HttpError;
 
 /// How long the browser waits for a promotion or a failover.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long it waits for the verification before one.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The last segment of a form's path.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -54,7 +56,8 @@ pub(super) async fn ask(
     caller: Caller,
 ) -> Result<Response, HttpError> {
     let mirror = web.service.mirrors().describe(&caller.principal, &name).await?;
-    Ok(render(&web, &caller, &mirror, change, &Form::default()))
+    let verification = verify(&web, &caller, &name, change, Vec::new()).await;
+    Ok(render(&web, &caller, &mirror, verification.as_ref(), change, &Form::default()))
 }
 
 pub(super) async fn submit(
@@ -74,7 +77,26 @@ pub(super) async fn submit(
     let Ok(mirror) = web.service.mirrors().describe(&caller.principal, &name).await else {
         return Err(error);
     };
-    Ok(render(&web, &caller, &mirror, change, &Form::submitted(&fields, Some(&error))))
+    let verification = verify(&web, &caller, &name, change, patterns::read(&fields)).await;
+    let form = Form::submitted(&fields, Some(&error));
+    Ok(render(&web, &caller, &mirror, verification.as_ref(), change, &form))
+}
+
+/// Verifies the topics of a switch. The page must appear in an outage too, so an error omits that.
+async fn verify(
+    web: &Web,
+    caller: &Caller,
+    name: &str,
+    change: Change,
+    patterns: Vec<String>,
+) -> Option<v1::MirrorVerification> {
+    let use_latest = match change {
+        Change::Alter | Change::Delete => return None,
+        Change::Promote => false,
+        Change::Failover => true,
+    };
+    let timeout = Some(VERIFY_TIMEOUT);
+    web.service.mirrors().verify(&caller.principal, name, patterns, use_latest, timeout).await.ok()
 }
 
 /// Makes the change, and returns the path of the page to show next.
@@ -106,6 +128,7 @@ fn render(
     web: &Web,
     caller: &Caller,
     mirror: &v1::Mirror,
+    verification: Option<&v1::MirrorVerification>,
     change: Change,
     form: &Form<'_>,
 ) -> Response {
@@ -118,6 +141,7 @@ fn render(
         p.crumbs { a href=(back) { (name) } }
         h1 { (title) }
         div.notice.bad[is_destructive] role="status" { (effect(mirror, change)) }
+        @if matches!(change, Change::Promote | Change::Failover) { (verification::section(verification)) }
         @if web.may(caller, Action::AlterCluster) {
             form method="post" action=(change.path(name)) {
                 input type="hidden" name=(CONFIRMED) value="true";
@@ -159,9 +183,6 @@ fn effect(mirror: &v1::Mirror, change: Change) -> Markup {
                         None => "There is no recovery point, so any event or offset may be missing.",
                     } }
                     " The lag is " (lag) "."
-                }
-                @if mirror.topics.iter().any(|it| it.state() == v1::MirroredTopicState::Failed) {
-                    p { "Topics that have failed may end earlier." }
                 }
                 p {
                     "The topics become writable as they are, and copying stops permanently. If the source is available, "

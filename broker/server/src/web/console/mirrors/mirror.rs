@@ -9,6 +9,7 @@ use highwater_proto::quantity::format_duration;
 use highwater_proto::v1::{self, MirroredTopicState};
 use maud::{Markup, html};
 
+use super::verification;
 use crate::service::Action;
 use crate::web::Web;
 use crate::web::api::query;
@@ -36,6 +37,11 @@ pub(super) async fn show(
         Reverse((it.state() == MirroredTopicState::Failed, it.unmirrored_offsets > Some(0)))
     });
     let (page, page_count) = select_page(&parameters, mirror.topics.len(), TOPICS_PER_PAGE)?;
+    let (mirrors, use_latest) = (web.service.mirrors(), true);
+    let verified = match mirror.is_stopped() {
+        true => mirrors.verify(&caller.principal, &name, Vec::new(), use_latest, None).await.ok(),
+        false => None,
+    };
     let main = html! {
         p.crumbs { a href="/mirrors" { "Mirrors" } }
         div id="mirror" data-refresh {
@@ -44,6 +50,7 @@ pub(super) async fn show(
                 @if web.may(&caller, Action::AlterCluster) { (actions(&mirror)) }
             }
             (summary(&mirror))
+            @if mirror.is_stopped() { (verification::section(verified.as_ref())) }
             dl.facts { @for (label, value) in figures(&mirror) { div { dt { (label) } dd { (value) } } } }
             @if let Some(percent @ ..100) = mirror.copied_percent() {
                 progress value=(percent) max="100" aria-label="Copied" {}
@@ -56,7 +63,7 @@ pub(super) async fn show(
             }
             (pages(page, page_count, |page| paths::mirror(&name, &format!("?page={page}"))))
             h2 { "Not copied" }
-            (problems(&mirror, false))
+            @if verified.is_none() { (problems(&mirror, false)) }
             p.none { "A mirror never copies users, permissions, pending schedules, fences or idempotency keys." }
         }
         (command(&format!("broker-cli mirror describe {}", shell_quote(&name))))
@@ -122,7 +129,7 @@ fn summary(mirror: &v1::Mirror) -> Markup {
         @if mirror.topics.iter().any(|it| it.unmirrored_offsets > Some(0)) {
             p.notice.busy { "The source has unmirrored events, which will not be copied. Check that no producer still uses it." }
         }
-        @if mirror.problems.iter().any(|it| it.is_blocking) {
+        @if !mirror.is_stopped() && mirror.problems.iter().any(|it| it.is_blocking) {
             div.notice.bad { h2 { "Needs attention" } (problems(mirror, true)) }
         }
     }

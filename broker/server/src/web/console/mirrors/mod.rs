@@ -4,6 +4,7 @@ mod changes;
 mod list;
 mod mirror;
 mod patterns;
+mod verification;
 
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@ pub(super) const FIELD: &str = "topics";
 pub(super) fn field<'a>(form: &'a Form<'a>) -> Field<'a> {
     form.text(FIELD, "Topics")
         .argument("patterns")
-        .hint("Names, or prefixes followed by *, separated by spaces.")
+        .hint("Names, or prefixes followed by *, separated by spaces. A leading ! excludes them.")
 }
 
 pub(super) fn read(fields: &Parameters) -> Vec<String> {

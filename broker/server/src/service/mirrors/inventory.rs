@@ -1,0 +1,182 @@
+//! Reports this cluster's dead letters and pending schedules to the mirrors that copy it, and makes
+//! a copy's queues follow the dead letters of its source.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use highwater_proto::internal::call_mirror_request::Request;
+use highwater_proto::internal::{
+    MirroredLetterList, MirroredLetters, QueueLetters, SourceInventory,
+};
+use highwater_proto::schedule::PAGE_MAX;
+use highwater_proto::v1::{self, ScheduleState};
+
+use super::MirrorService;
+use super::routing::{REQUEST_PARTITIONS_MAX, call_for};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource};
+use crate::cluster::forwarding::{REQUEST_TIMEOUT, within};
+use crate::cluster::{MIRROR_RECORDS_LEVEL, MirrorState, QueueView, group_by_node};
+use crate::error::BrokerError;
+use crate::mirrors::source::InventoryPart;
+use crate::mirrors::target::concurrently;
+use crate::service::CallError;
+use crate::service::share_queues::find_queue;
+
+/// How long an inventory waits for other nodes, and each of them for a partition.
+const NODE_WAIT_MAX: Duration = Duration::from_secs(2);
+const PARTITION_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Returns the name by which a Kafka client reads a queue's position.
+fn group_of(queue: &QueueView) -> &str {
+    queue.share_group().unwrap_or(&queue.name)
+}
+
+impl MirrorService {
+    /// Returns what `principal` may see of `part`, or `None` while some nodes cannot report it.
+    pub(crate) async fn inventory(
+        &self,
+        principal: &Principal,
+        part: InventoryPart,
+    ) -> Result<Option<SourceInventory>, BrokerError> {
+        self.authorizer.check_authenticated(principal)?;
+        if self.node.shared_member_view()?.feature_level < MIRROR_RECORDS_LEVEL {
+            return Ok(None);
+        }
+        Ok(Some(match part {
+            InventoryPart::Letters => {
+                let letters = self.gather_letters(principal).await;
+                SourceInventory { letters, ..SourceInventory::default() }
+            }
+            InventoryPart::Schedules => self.count_schedules(principal).await,
+        }))
+    }
+
+    /// Counts only the next page of schedules, because a mirror asks in every round.
+    async fn count_schedules(&self, principal: &Principal) -> SourceInventory {
+        let filter = v1::ScheduleServiceListRequest { limit: PAGE_MAX, ..Default::default() };
+        let request = v1::ListSchedulesRequest { filter: Some(filter), ..Default::default() };
+        let is_counted = |schedule: &v1::Schedule| {
+            schedule.state() != ScheduleState::Failed
+                && self.authorizer.may_see(principal, Resource::Topic(&schedule.topic))
+        };
+        let deadline = self.schedules.deadline(Some(NODE_WAIT_MAX));
+        let page = self.schedules.list(request, is_counted, deadline).await.ok();
+        let mut inventory = SourceInventory {
+            has_more_schedules: page.as_ref().is_none_or(|page| !page.next_page_token.is_empty()),
+            ..SourceInventory::default()
+        };
+        for schedule in
+            page.into_iter().flat_map(|page| page.schedules).filter_map(|it| it.schedule)
+        {
+            *inventory.pending_schedules.entry(schedule.topic).or_default() += 1;
+        }
+        inventory
+    }
+
+    /// Returns an entry for every partition of the queues whose positions `principal` may read.
+    async fn gather_letters(&self, principal: &Principal) -> Vec<QueueLetters> {
+        let view = self.node.shared_view();
+        let mut calls = Vec::new();
+        for node in view.nodes.keys().copied().filter(|node| self.node.is_alive(*node)) {
+            let call = self.call_node(node, call_for(Request::ReadLetters(true)));
+            calls.push(within(NODE_WAIT_MAX, call).boxed());
+        }
+        let responses = concurrently(calls).await;
+        let mut reported = BTreeMap::new();
+        for letters in responses.into_iter().flatten().flat_map(|response| response.letters) {
+            let key = (letters.group.clone(), letters.topic.clone(), letters.partition);
+            reported.insert(key, letters);
+        }
+        let mut all = Vec::new();
+        for (queue, partitions) in self.queues_with_letters() {
+            let (group, topic) = (group_of(&queue).to_owned(), &queue.topic);
+            if !self.authorizer.may_see(principal, Resource::Group(&group))
+                || !self.authorizer.may_see(principal, Resource::Topic(topic))
+                || self.authorizer.has_queue_deny_rule(principal, Operation::DESCRIBE, &queue.name)
+            {
+                continue;
+            }
+            for partition in (0..).take(partitions) {
+                let letters = reported.remove(&(group.clone(), topic.clone(), partition));
+                all.push(letters.unwrap_or_else(|| QueueLetters {
+                    group: group.clone(),
+                    topic: topic.clone(),
+                    partition,
+                    ..QueueLetters::default()
+                }));
+            }
+        }
+        all
+    }
+
+    /// Returns the queues that have a dead-letter topic, with their numbers of partitions.
+    fn queues_with_letters(&self) -> Vec<(Arc<QueueView>, usize)> {
+        let view = self.node.shared_view();
+        let queues = view.queues.values().filter_map(|queue| {
+            let topic = view.topic_of(queue)?;
+            // A native queue hides the own queue of a share group with its name.
+            let is_visible = find_queue(&view, group_of(queue), topic)?.id == queue.id;
+            (is_visible && !queue.settings.dead_letter_topic.is_empty())
+                .then(|| (Arc::clone(queue), topic.partitions.len()))
+        });
+        queues.collect()
+    }
+
+    /// Reports the letters of the queues' partitions that this node leads.
+    pub(super) async fn read_letters_here(&self) -> Vec<QueueLetters> {
+        let mut reads = Vec::new();
+        for (queue, partitions) in self.queues_with_letters() {
+            for index in (0..).take(partitions) {
+                let Ok(partition) = self.queues.partition(&queue, index) else { continue };
+                let (group, topic) = (group_of(&queue).to_owned(), queue.topic.clone());
+                let read = async move {
+                    let letters =
+                        within(PARTITION_WAIT_MAX, partition.report_letters()).await.ok()?;
+                    Some(QueueLetters { group, topic, ..letters })
+                };
+                reads.push(read.boxed());
+            }
+        }
+        concurrently(reads).await.into_iter().flatten().collect()
+    }
+
+    /// Sends a round's letters to the leaders of their queues' partitions.
+    pub(super) async fn store_letters(
+        &self,
+        letters: Vec<MirroredLetters>,
+    ) -> Result<(), CallError> {
+        let routed = letters.into_iter().map(|it| (self.live_leader_or_self(it.raft_group), it));
+        let mut calls = Vec::new();
+        for (leader, letters) in group_by_node(routed) {
+            for chunk in letters.chunks(REQUEST_PARTITIONS_MAX) {
+                let request = Request::StoreLetters(MirroredLetterList { letters: chunk.to_vec() });
+                calls.push(
+                    within(REQUEST_TIMEOUT, self.call_node(leader, call_for(request))).boxed(),
+                );
+            }
+        }
+        concurrently(calls).await.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    pub(super) async fn store_letters_here(
+        &self,
+        letters: Vec<MirroredLetters>,
+    ) -> Result<(), BrokerError> {
+        let (view, mut writes) = (self.node.shared_view(), Vec::new());
+        for MirroredLetters { group, raft_group, letter_group, closed } in letters {
+            let changed =
+                || BrokerError::NotReady { why: "the topic or its queue has changed".into() };
+            let (topic, index, _) = view.topics.locate(raft_group).ok_or_else(changed)?;
+            let mirrored = view.mirrors.topic(&topic.name);
+            mirrored.filter(|it| it.state == MirrorState::Mirroring).ok_or_else(changed)?;
+            let queue = find_queue(&view, &group, topic).ok_or_else(changed)?;
+            let partition = self.queues.partition(&queue, index)?;
+            writes
+                .push(async move { partition.follow_letters(letter_group, closed).await }.boxed());
+        }
+        concurrently(writes).await.into_iter().collect()
+    }
+}

@@ -24,13 +24,26 @@ pub(crate) enum Mirror {
         #[command(flatten)]
         out: OutputArgs,
     },
+    /// Compare the topics with the source, as a promotion or a failover does, and change nothing.
+    ///
+    /// Without the source, it uses what is last known of it. Exits with 1 if a finding prevents a
+    /// promotion.
+    Verify {
+        /// Mirror name.
+        name: String,
+        /// Only this topic, or topics with this prefix ('orders*'); may be repeated.
+        #[arg(long, value_name = "PATTERN")]
+        topics: Vec<String>,
+        #[command(flatten)]
+        out: OutputArgs,
+    },
     /// Make the topics writable without loss. Stop the source's producers and consumers first.
     ///
     /// Fails and changes nothing unless the source is idle and fully copied within --timeout.
     Promote(MirrorStop),
     /// Make the topics writable as they are, without the source, and print their end offsets.
     ///
-    /// What the source received after the recovery point may be missing.
+    /// Warns about everything that is or may be missing.
     Failover(MirrorStop),
     /// Delete a mirror whose topics have all stopped. The topics stay.
     Delete {
@@ -43,7 +56,8 @@ pub(crate) enum Mirror {
 pub(crate) struct MirrorDefinition {
     /// Name of a source under mirrors.sources in the brokers' configuration.
     pub(crate) name: String,
-    /// This topic, or topics with this prefix ('orders*'); may be repeated.
+    /// This topic, or topics with this prefix ('orders*'); may be repeated. A leading '!' excludes
+    /// them ('!orders.test*').
     #[arg(long, value_name = "PATTERN", required = true)]
     pub(crate) topics: Vec<String>,
     #[command(flatten)]

@@ -37,8 +37,11 @@ struct Options {
 }
 
 pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> {
-    let Apply { plan: is_dry_run, prune, discard_waiting, files, out } = apply;
+    let Apply { plan: is_dry_run, prune, discard_waiting, only_schedules, files, out } = apply;
     let mut manifest = Manifest::read(&files)?;
+    if only_schedules {
+        manifest = manifest.into_schedules();
+    }
     let client = session.connect().await?;
     let options = Options { with_removals: is_dry_run || prune, discards_waiting: discard_waiting };
     let (mut steps, checks) = plan(session, &client, &mut manifest, options).await?;

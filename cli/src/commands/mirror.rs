@@ -1,17 +1,15 @@
 //! The `mirror` subcommands.
 
+mod switch;
+
 use highwater_client::mirror::{Mirror, MirroredTopic};
-use highwater_client::{Admin, escape, quantity, reason};
+use highwater_client::{Admin, escape, quantity, reason, topic_patterns};
 
 use super::{Session, report};
-use crate::args::{self, MirrorDefinition, MirrorStop};
+use crate::args::{self, MirrorDefinition};
 use crate::failure::Failure;
-use crate::manifest::matches_any;
-use crate::output::{self, confirm, count, list, notice, or_unknown, table};
+use crate::output::{self, count, list, notice, or_unknown, table};
 use crate::position::Timestamp;
-
-/// The hint for a switch whose outcome is unknown.
-const REPEAT_HINT: &str = "it is safe to repeat the command, with a longer --timeout";
 
 pub(crate) async fn run(session: &Session, subcommand: args::Mirror) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
@@ -31,7 +29,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Mirror) -> Result<(
             let mirror =
                 session.with_timeout(&format!("changing mirror '{name}'"), changed).await?;
             for it in mirror.topics.iter().filter(|it| !it.is_stopped()) {
-                if !matches_any(&topics, &it.name) {
+                if !topic_patterns::matches(&topics, &it.name) {
                     notice(&format!(
                         "note: topic {} no longer matches, but stays mirrored",
                         it.name
@@ -47,8 +45,11 @@ pub(crate) async fn run(session: &Session, subcommand: args::Mirror) -> Result<(
         args::Mirror::Describe { name, out } => {
             output::show(session.format(out), &describe(session, &admin, &name).await?, description)
         }
-        args::Mirror::Promote(stop) => promote(session, &admin, stop).await,
-        args::Mirror::Failover(stop) => fail_over(session, &admin, stop).await,
+        args::Mirror::Verify { name, topics, out } => {
+            switch::verify(session, &admin, &name, &topics, out).await
+        }
+        args::Mirror::Promote(stop) => switch::promote(session, &admin, stop).await,
+        args::Mirror::Failover(stop) => switch::fail_over(session, &admin, stop).await,
         args::Mirror::Delete { name } => {
             let context = format!("deleting mirror '{name}'");
             session.with_timeout(&context, admin.delete_mirror(&name)).await?;
@@ -70,61 +71,8 @@ async fn describe(session: &Session, admin: &Admin, name: &str) -> Result<Mirror
     session.with_timeout(&format!("describing mirror '{name}'"), admin.describe_mirror(name)).await
 }
 
-async fn promote(session: &Session, admin: &Admin, stop: MirrorStop) -> Result<(), Failure> {
-    let MirrorStop { name, topics, out } = stop;
-    let promoted = admin.promote_mirror(&name, &topics);
-    let promoted = session.with_timeout(&format!("promoting mirror '{name}'"), promoted).await;
-    let mirror = promoted.map_err(with_repeat_hint)?;
-    warn_about_problems(&mirror);
-    let promoted = count(selected(&mirror, &topics).count(), "topic");
-    let summary =
-        format!("promoted {promoted} of mirror {name}; restart the clients against this cluster");
-    report(session, out, &mirror, &summary)
-}
-
-async fn fail_over(session: &Session, admin: &Admin, stop: MirrorStop) -> Result<(), Failure> {
-    let MirrorStop { name, topics, out } = stop;
-    if !session.yes {
-        let mirror = describe(session, admin, &name).await?;
-        warn_about_problems(&mirror);
-        let read_only = selected(&mirror, &topics).filter(|it| !it.is_stopped()).count();
-        let read_only = count(read_only, "topic");
-        confirm(false, &format!("permanently stops copying {read_only}; {}", loss(&mirror)))?;
-    }
-    let stopped = admin.fail_over_mirror(&name, &topics);
-    let stopped = session.with_timeout(&format!("failing over mirror '{name}'"), stopped).await;
-    let mirror = stopped.map_err(with_repeat_hint)?;
-    warn_about_problems(&mirror);
-    let stopped = count(selected(&mirror, &topics).count(), "topic");
-    notice(&format!("failed over {stopped} of mirror {name}; {}", loss(&mirror)));
-    output::show(session.format(out), &mirror, |mirror| end_offsets(mirror, &topics))
-}
-
-/// Returns the topics that `--topics` selects.
-fn selected<'a>(
-    mirror: &'a Mirror,
-    patterns: &'a [String],
-) -> impl Iterator<Item = &'a MirroredTopic> {
-    mirror.topics.iter().filter(move |it| patterns.is_empty() || matches_any(patterns, &it.name))
-}
-
-fn with_repeat_hint(failure: Failure) -> Failure {
-    let reasons = [reason::OUTCOME_UNKNOWN, reason::DEADLINE_EXCEEDED, reason::CONNECTION];
-    reasons.into_iter().fold(failure, |failure, reason| failure.hint_if(reason, REPEAT_HINT))
-}
-
 fn warn_about_problems(mirror: &Mirror) {
     mirror.problems.iter().for_each(|it| notice(&format!("warning: {}", it.text)));
-}
-
-/// Describes what a failover loses.
-fn loss(mirror: &Mirror) -> String {
-    match mirror.recovery_point_ms {
-        Some(_) => {
-            format!("what the source received after {} may be missing", recovery_point(mirror))
-        }
-        None => "there is no recovery point, so any event or offset may be missing".to_owned(),
-    }
 }
 
 fn recovery_point(mirror: &Mirror) -> String {
@@ -216,17 +164,6 @@ fn description(mirror: &Mirror) -> String {
         }
     }
     text
-}
-
-fn end_offsets(mirror: &Mirror, patterns: &[String]) -> String {
-    let rows = selected(mirror, patterns).flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(move |it| {
-            [topic.name.clone(), it.partition.to_string(), or_unknown(it.end_offset)]
-        })
-    });
-    let offsets = table(&["topic", "partition", "end offset"], rows);
-    format!("recovery point  {}\n\n{offsets}", recovery_point(mirror))
 }
 
 #[cfg(test)]

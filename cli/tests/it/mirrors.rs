@@ -1,5 +1,6 @@
 //! The `mirror` subcommands, and mirrors in `topic`, `cluster health`, `apply`, `export` and backups.
 
+use highwater_broker::config::Config;
 use highwater_testing::until;
 use serde_json::{Value, json};
 
@@ -7,8 +8,14 @@ use crate::cluster::Cluster;
 use crate::{json_views, stderr, stdout};
 
 /// Starts a source with three events in `shop.orders`, and a cluster that knows it as `old`.
-fn start() -> (Cluster, Cluster) {
+pub(crate) fn start() -> (Cluster, Cluster) {
+    start_with(|_| {})
+}
+
+/// Like [`start`], with changes to the source's configuration.
+pub(crate) fn start_with(configure: impl FnOnce(&mut Config)) -> (Cluster, Cluster) {
     let source = Cluster::start_with(|config| {
+        configure(config);
         config.kafka.listen = Some("127.0.0.1:0".into());
         config.schemas.listen = Some("127.0.0.1:0".into());
     });
@@ -24,33 +31,33 @@ fn start() -> (Cluster, Cluster) {
     (source, target)
 }
 
-fn publish(cluster: &Cluster) -> bool {
+pub(crate) fn publish(cluster: &Cluster) -> bool {
     cluster.produce(&["produce", "shop.orders"], b"a\nb\nc\n").status.success()
 }
 
-fn words(command: &str) -> Vec<&str> {
+pub(crate) fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
 /// Repeats a command until its JSON output meets a condition.
-fn wait_for(cluster: &Cluster, command: &str, condition: impl Fn(&Value) -> bool) {
+pub(crate) fn wait_for(cluster: &Cluster, command: &str, condition: impl Fn(&Value) -> bool) {
     let command = format!("{command} -o json");
     cluster
         .runtime
         .block_on(until(command.as_str(), || async { condition(&cluster.json(&words(&command))) }));
 }
 
-fn wait_until_caught_up(target: &Cluster) {
+pub(crate) fn wait_until_caught_up(target: &Cluster) {
     wait_for(target, "mirror describe old", |it| it["state"] == "mirroring" && it["lag"] == 0);
 }
 
-fn wait_for_finding(target: &Cluster, kind: &str) {
+pub(crate) fn wait_for_finding(target: &Cluster, kind: &str) {
     wait_for(target, "cluster health", |it| {
         it["attention"]["findings"].as_array().unwrap().iter().any(|it| it["kind"] == kind)
     });
 }
 
-fn assert_exits(cluster: &Cluster, command: &str, code: i32) {
+pub(crate) fn assert_exits(cluster: &Cluster, command: &str, code: i32) {
     let output = cluster.cli(&words(command));
     assert_eq!(output.status.code(), Some(code), "{command}: {}", stderr(&output));
 }
@@ -73,6 +80,7 @@ fn topic_is_read_only_until_its_mirror_is_promoted() {
 
     let promoted = target.json(&words("mirror promote old -o json"));
     assert_eq!(promoted["topics"][0]["state"], "stopped", "{promoted}");
+    assert_eq!(promoted["verification"]["result"], "complete", "{promoted}");
     assert!(publish(&target) && publish(&source));
     assert!(!target.run_ok(&words("topic list")).contains("read-only"));
     wait_for_finding(&target, "unmirrored_offsets");
@@ -124,6 +132,27 @@ fn apply_leaves_mirrored_topics_to_their_mirror_until_the_switch() {
     assert!(!target.run_ok(&["export"]).contains("mirrors:"));
     assert_eq!(apply(&both), "topic shop.orders, subject note");
     assert_eq!(apply("prune: {mirrors: [old]}"), "mirror old");
+}
+
+#[test]
+fn excluded_and_internal_topics_are_left_to_this_cluster() {
+    const FILE: &str = "mirrors: {old: {topics: ['*', '!shop.test*']}}\n\
+                        topics: {shop.test: {partitions: 2}}\n";
+    let (source, target) = start();
+    for topic in ["shop.test", "__amazon_msk_canary"] {
+        source.run_ok(&["topic", "create", topic, "-p", "1"]);
+    }
+    assert_exits(&target, "mirror create old --topics !shop.test", 2);
+    let applied = target.produce(&words("apply -"), FILE.as_bytes());
+    assert!(applied.status.success(), "{}", stderr(&applied));
+    wait_until_caught_up(&target);
+    let mirror = target.json(&words("mirror describe old -o json"));
+    assert_eq!(mirror["topics"].as_array().unwrap().len(), 1, "{mirror}");
+    assert!(mirror["problems"].to_string().contains("__amazon_msk_canary"), "{mirror}");
+    assert!(target.produce(&["produce", "shop.test"], b"a\n").status.success());
+    assert!(target.run_ok(&["export"]).contains("- '!shop.test*'\n"));
+    assert_exits(&target, "mirror alter old --topics shop.orders --topics __amazon*", 0);
+    wait_for(&target, "mirror describe old", |it| it["topics"][1].is_object());
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use highwater_client::mirror::{Mirror, MirroredTopic};
-use highwater_client::{Admin, TopicListing, reason};
+use highwater_client::{Admin, TopicListing, reason, topic_patterns};
 
 use super::dry_run::Checks;
 use crate::commands::Session;
@@ -15,16 +15,19 @@ use crate::output::{count, notice};
 use crate::plan::{Action, Step};
 
 /// The prefixes of the topic settings that a mirror does not copy.
-const LOCAL_SETTINGS: [&str; 3] = ["remote.", "local.retention.", "min.insync.replicas"];
+const TIERING_SETTINGS: [&str; 2] = ["remote.", "local.retention."];
+const REPLICATION_SETTING: &str = "min.insync.replicas";
 
 /// What mirrors control once the planned steps have run.
 #[derive(Default)]
 pub(super) struct Mirrored {
     /// The mirror of each read-only topic.
     read_only: BTreeMap<String, String>,
-    /// The patterns of the topics that mirrors will create.
-    patterns: Vec<String>,
+    /// The patterns of each mirror that will create topics.
+    patterns: Vec<Vec<String>>,
     has_schemas: bool,
+    /// Whether the files tier a read-only topic, and the cluster has no object store.
+    lacks_store: bool,
 }
 
 pub(super) async fn plan(
@@ -47,12 +50,21 @@ pub(super) async fn plan(
         listed => listed?,
     };
     mirrored.has_schemas = existing.iter().any(|it| it.copies_schemas && !it.is_stopped());
+    let tiers_copy = manifest.topics.iter().any(|(name, entry)| {
+        mirrored.is_read_only(name) && entry.config.contains_key("remote.storage.enable")
+    });
+    // The store's URL is visible with the same permission as the mirrors.
+    if tiers_copy && !existing.is_empty() {
+        let status =
+            session.with_timeout("reading the object store's status", admin.remote_status(None));
+        mirrored.lacks_store = status.await?.url.is_none();
+    }
     for (name, entry) in &manifest.mirrors {
         let current = existing.iter().find(|it| it.name == *name);
         // A file must not resume copying after a switch.
         if current.is_none_or(|it| it.is_discovering) {
             steps.extend(Step::declare_mirror(name, &entry.topics, current));
-            mirrored.patterns.extend_from_slice(&entry.topics);
+            mirrored.patterns.push(entry.topics.clone());
         } else {
             notice(&format!(
                 "note: mirror '{name}' has been switched over; remove it from the files"
@@ -64,7 +76,7 @@ pub(super) async fn plan(
             steps.extend(plan_removal(mirror));
         }
         if mirror.is_discovering {
-            mirrored.patterns.extend_from_slice(&mirror.patterns);
+            mirrored.patterns.push(mirror.patterns.clone());
         }
     }
     Ok((steps, mirrored))
@@ -108,7 +120,7 @@ pub(super) async fn holds_back(
 }
 
 fn note_held_back(what: &str) {
-    notice(&format!("note: a mirror holds back {what}; apply again after the switch"));
+    notice(&format!("note: a mirror holds back {what} until the switch"));
 }
 
 impl Mirrored {
@@ -118,7 +130,7 @@ impl Mirrored {
 
     /// Whether a mirror would create a topic of this name.
     pub(super) fn matches(&self, topic: &str) -> bool {
-        matches_any(&self.patterns, topic)
+        self.patterns.iter().any(|patterns| topic_patterns::adds(patterns, topic))
     }
 
     /// Removes the declarations that must wait for a promotion or a failover.
@@ -145,7 +157,13 @@ impl Mirrored {
         manifest.topics.retain(|name, _| !is_awaited(name));
         for (_, entry) in manifest.topics.iter_mut().filter(|(name, _)| self.is_read_only(name)) {
             entry.partitions = None;
-            entry.config.retain(|key, _| LOCAL_SETTINGS.iter().any(|it| key.starts_with(it)));
+            entry.config.retain(|key, _| {
+                let is_tiering = TIERING_SETTINGS.iter().any(|it| key.starts_with(it));
+                key == REPLICATION_SETTING || (is_tiering && !self.lacks_store)
+            });
+        }
+        if self.lacks_store {
+            notice("note: this cluster has no remote.url, so its mirrored topics are not tiered");
         }
         manifest.schedules.retain(|_, entry| !is_mirrored(&entry.topic));
         if self.has_schemas {

@@ -7,18 +7,22 @@
 //! Numbers are big-endian and of fixed width, so decoding allocates memory in proportion to its
 //! input. Checksums are CRC-32.
 
+mod claims;
 mod codec;
 mod index;
 mod manifest;
 mod names;
 mod object;
+mod superseded;
 #[cfg(test)]
 mod tests;
 
+pub use claims::{CLAIMS_DIRECTORY, Challenge, Claim, claims_directory};
 pub use index::{Aborted, Block, EpochStart, ObjectIndex};
 pub use manifest::{ListedObject, Manifest, OBJECTS_MAX};
 pub use names::{Kind, Name, partition_directory, topic_directory};
 pub use object::{Batch, OBJECT_BYTES_MAX, Object, ObjectBuilder};
+pub use superseded::Superseded;
 
 /// Why bytes are not a valid manifest or object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

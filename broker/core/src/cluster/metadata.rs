@@ -38,6 +38,7 @@ use super::settings::group_config::GroupConfig;
 use super::topic_config::{self, TIERING_LEVEL};
 use super::view::mirrors::MirrorCatalog;
 use super::view::queues::QueueCatalog;
+use super::view::remote_ownership::{OWNERSHIP_LEVEL, OwnershipChange};
 use super::view::tiering::TieringCatalog;
 use super::view::topics::Topics;
 use super::view::{PartitionView, TopicView};
@@ -155,6 +156,9 @@ impl Metadata {
             Some(Command::GrantLease(grant)) => self.grant_lease(self.id_floor + index, grant),
             Some(Command::RecoverMetadata(recover)) => {
                 self.tiering.record_recovery(command.time_ms);
+                if self.feature_level >= OWNERSHIP_LEVEL {
+                    self.tiering.ownership_mut().record_recovery(recover.id_floor);
+                }
                 self.recover(recover)
             }
             Some(Command::EndLeases(end)) => self.end_leases(end),
@@ -173,6 +177,17 @@ impl Metadata {
             Some(Command::RecordRemoteUrl(url)) => outcome(self.tiering.record_url(url)),
             Some(Command::ForgetRemoteTopic(id)) => {
                 self.tiering.forget_topic(id);
+                MetadataOutcome::default()
+            }
+            Some(Command::ChangeRemoteOwnership(change)) => {
+                let Some(change) = OwnershipChange::from_proto(change) else {
+                    return rejected(
+                        "INVALID_ARGUMENT",
+                        "this version does not support the change",
+                    );
+                };
+                let (index, time_ms) = (self.id_floor + index, command.time_ms.unwrap_or_default());
+                self.tiering.ownership_mut().apply(change, index, time_ms);
                 MetadataOutcome::default()
             }
             Some(Command::ForgetTopics(forget)) => {

@@ -52,6 +52,7 @@ pub use placement::replication::{
 pub use placement::throttle::{RATE_KEYS, ReplicationRates};
 pub use proposals::commands::{check_partitions, command};
 pub use proposals::dry_run::DryRun;
+pub use recovery::uploads::plan::{RecoveryPlan, SurvivingCopy};
 pub use registry::check_service_name;
 #[expect(deprecated, reason = "names of the first release are still names")]
 pub use registry::{Lease, Registry, Service, ServiceInstances};
@@ -65,8 +66,11 @@ pub use settings::queue_settings::{
 pub use settings::topic_patterns::TopicPatterns;
 pub use view::confirmation_state::ConfirmationPolicy;
 pub use view::kept_filters::{KEPT_FILTERS_LEVEL, KeptFilters, KeptRanges};
-pub use view::mirrors::{MIRRORS_LEVEL, MirrorCatalog, MirrorState, MirrorView, MirroredTopic};
+pub use view::mirrors::{
+    MIRROR_RECORDS_LEVEL, MIRRORS_LEVEL, MirrorCatalog, MirrorState, MirrorView, MirroredTopic,
+};
 pub use view::queues::{QUEUES_LEVEL, QUEUES_MAX, QueueId, QueueStart, QueueView};
+pub use view::remote_ownership::{OWNERSHIP_LEVEL, OwnClaim, Ownership, OwnershipChange};
 pub use view::shared_view::SharedView;
 pub use view::tiering::TieringCatalog;
 pub use view::{ClusterView, NodeView, PartitionView, ReadyState, TopicView};

@@ -7,6 +7,7 @@ pub(super) mod kept_filters;
 pub(super) mod metadata_client;
 pub(super) mod mirrors;
 pub(super) mod queues;
+pub(super) mod remote_ownership;
 pub(super) mod shared_view;
 pub(super) mod tiering;
 pub(super) mod topics;

@@ -1,13 +1,14 @@
 //! Deletes the objects of deleted topics, and reports those of unknown ones.
 //!
-//! Only a committed deletion authorizes this, so it is safe on any node. The metadata leader does
-//! it to avoid duplicate requests. An unknown topic may be one that a recovery of the metadata lost.
+//! Only a committed deletion authorizes this, so it is safe on any node of the owner. The metadata
+//! leader does it to avoid duplicate requests. An unknown topic may be one that a recovery of the
+//! metadata lost, or one of a copy of the cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_remote::format::topic_directory;
+use highwater_remote::format::{CLAIMS_DIRECTORY, Superseded, topic_directory};
 
 use super::directory::Directory;
 use super::{BACKOFF, Shared, TieringError};
@@ -30,6 +31,8 @@ pub(super) async fn run(shared: &Shared) {
         if node.metadata_leader() != node.id()
             || !node.is_caught_up()
             || shared.check_url().is_err()
+            || shared.is_disowned()
+            || shared.node_problem().is_some()
         {
             *shared.findings.lock() = Findings::default();
             (list_at, failures) = (Duration::ZERO, 0);
@@ -60,6 +63,11 @@ async fn delete_expired(shared: &Shared) -> Result<(), TieringError> {
     let expired: Vec<String> =
         view.tiering.deleted().filter(|it| it.1 <= cutoff_ms).map(|it| it.0.to_owned()).collect();
     for topic_id in expired {
+        shared.check_owner().await?;
+        // The former owner may not have deleted the topic.
+        if shared.node.shared_view().tiering.ownership().handed_over_ms > cutoff_ms {
+            break;
+        }
         // An upload may have been in flight, so the ID stays until a later round finds nothing.
         match delete_all(shared, &topic_directory(&view.cluster_id, &topic_id)).await? {
             0 => shared.node.forget_remote_topic(&topic_id).await?,
@@ -75,7 +83,9 @@ async fn delete_all(shared: &Shared, topic: &str) -> Result<usize, TieringError>
     for partition in shared.options.store.list_directories(topic).await? {
         let directory = shared.directory(format!("{topic}/{partition}"));
         let names = directory.list().await?;
-        directory.delete(&names).await?;
+        directory.delete(&names, &|| Box::pin(shared.check_owner())).await?;
+        shared.check_owner().await?;
+        directory.store.delete(&Superseded::key(&directory.path)).await?;
         count += names.len();
     }
     Ok(count)
@@ -90,7 +100,7 @@ async fn find_unknown(shared: &Shared) -> Result<Vec<String>, TieringError> {
     let existing =
         view.tiering.topics().filter_map(|name| Some(view.topics.get(name)?.id.as_str()));
     let known: BTreeSet<&str> = existing.chain(view.tiering.deleted().map(|it| it.0)).collect();
-    ids.retain(|id| !known.contains(id.as_str()));
+    ids.retain(|id| id != CLAIMS_DIRECTORY && !known.contains(id.as_str()));
     ids.truncate(UNKNOWN_IDS_MAX);
     Ok(ids)
 }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use futures::stream::{self, StreamExt};
+use futures::future::{BoxFuture, join_all};
 use highwater_remote::format::{Kind, Name};
 use highwater_remote::{Store, StoreError};
 
+use super::TieringError;
 use crate::metrics::Metrics;
 
 /// The most concurrent deletions in one directory.
@@ -33,15 +34,23 @@ impl Directory {
     }
 
     /// Deletes manifests before objects, so that an interruption leaves no incomplete manifest.
-    pub(super) async fn delete(&self, names: &[(Name, Kind)]) -> Result<(), StoreError> {
+    /// Stops as soon as `check_owner` fails.
+    pub(super) async fn delete<'a>(
+        &self,
+        names: &[(Name, Kind)],
+        check_owner: &(dyn Fn() -> BoxFuture<'a, Result<(), TieringError>> + Sync),
+    ) -> Result<(), TieringError> {
         for kind in [Kind::Manifest, Kind::Object] {
             let of_kind: Vec<Name> =
                 names.iter().filter(|it| it.1 == kind).map(|it| it.0).collect();
-            let delete = |name: Name| async move { self.store.delete(&self.key(name, kind)).await };
-            let mut results = stream::iter(of_kind).map(delete).buffer_unordered(DELETES_MAX);
-            while let Some(result) = results.next().await {
-                result?;
-                self.metrics.remote_object_deleted();
+            for chunk in of_kind.chunks(DELETES_MAX) {
+                check_owner().await?;
+                let keys: Vec<String> = chunk.iter().map(|name| self.key(*name, kind)).collect();
+                let deletions: Vec<_> = keys.iter().map(|key| self.store.delete(key)).collect();
+                for result in join_all(deletions).await {
+                    result?;
+                    self.metrics.remote_object_deleted();
+                }
             }
         }
         Ok(())

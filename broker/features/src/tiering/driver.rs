@@ -10,7 +10,9 @@ use rand::Rng;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::ownership::Tenure;
 use super::policy::{Mode, Policy};
+use super::scrub::ScrubRecord;
 use super::uploader::{Host, Progress, Step, Uploader};
 use super::{BACKOFF, Shared, TieringError};
 use crate::replica::{PartitionHandle, ReadySet, Watch};
@@ -24,6 +26,7 @@ pub(super) struct Driver {
     pub(super) partition: u32,
     pub(super) policy: watch::Sender<Arc<Policy>>,
     pub(super) progress: Arc<Mutex<Progress>>,
+    pub(super) scrub: Arc<Mutex<ScrubRecord>>,
     leader_epoch: u64,
     task: JoinHandle<()>,
 }
@@ -58,7 +61,15 @@ impl Driver {
         )?;
         let progress = Arc::clone(&uploader.progress);
         let task = shared.tasks.spawn(run(uploader, handle.clone(), host));
-        Some(Self { handle, partition, policy, progress, leader_epoch, task })
+        Some(Self {
+            handle,
+            partition,
+            policy,
+            progress,
+            scrub: Arc::default(),
+            leader_epoch,
+            task,
+        })
     }
 
     pub(super) fn is_current(&self) -> bool {
@@ -85,6 +96,11 @@ async fn run(mut uploader: Uploader, handle: PartitionHandle, host: Arc<NodeHost
         }
         if let Err(error) = &result {
             host.record_failure(&uploader.progress, error);
+            if matches!(error, TieringError::NotOwner) {
+                // The check is cheap, and a backoff would delay the uploads after a take-over.
+                tokio::time::sleep(check_interval).await;
+                continue;
+            }
             failures = failures.saturating_add(1);
             let jitter = host.shared.random.lock().random_range(0.5..1.0);
             tokio::time::sleep(BACKOFF.delay_after(failures).mul_f64(jitter)).await;
@@ -150,6 +166,14 @@ impl Host for NodeHost {
         Box::pin(self.shared.claim_store())
     }
 
+    fn check_owner(&self) -> BoxFuture<'_, Result<(), TieringError>> {
+        Box::pin(self.shared.check_owner())
+    }
+
+    fn tenure(&self) -> Tenure {
+        self.shared.tenure()
+    }
+
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         self.shared.tasks.spawn_blocking(work);
     }
@@ -157,12 +181,13 @@ impl Host for NodeHost {
 
 impl Shared {
     /// Records this node's URL as the cluster's if there is none, and fails if they differ.
-    async fn claim_store(&self) -> Result<(), TieringError> {
+    pub(super) async fn claim_store(&self) -> Result<(), TieringError> {
         let _guard = self.recording_url.lock().await;
         let view = self.node.shared_view();
         if view.tiering.url().is_none() {
             // A mistyped URL must not become permanent.
             self.options.store.list_directories(&view.cluster_id).await?;
+            self.check_agreement().await?;
             self.node.record_remote_url(&self.options.url).await?;
         }
         self.check_url()

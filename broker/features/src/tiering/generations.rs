@@ -2,21 +2,20 @@
 //!
 //! A generation's high half is its writer's leader epoch, and its low half counts attempts. So a
 //! leader's generations exceed those of all earlier leaders, even ones that a recovery abandoned.
+//! After a hand-over, a leader also passes those of the former owner, which may have a later epoch.
 
 use std::collections::BTreeSet;
 
 use highwater_remote::format::{Kind, Manifest, Name};
 
-const COUNTER_BITS: u32 = 32;
-
 /// Returns the generation of the next attempt by the leader of `leader_epoch`.
 pub(super) fn next(previous: u64, leader_epoch: u64) -> u64 {
-    previous.max(leader_epoch << COUNTER_BITS) + 1
+    previous.max(leader_epoch << Name::COUNTER_BITS) + 1
 }
 
 /// Returns the epoch of the leader that wrote `name`.
 pub(super) fn leader_epoch(name: Name) -> u64 {
-    name.generation >> COUNTER_BITS
+    name.leader_epoch()
 }
 
 /// Returns the `candidates` that may be deleted, given any manifest that has been committed.

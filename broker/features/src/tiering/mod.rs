@@ -2,21 +2,29 @@
 //! docs/adr/0093-uploads-and-sweeps.md explains the design.
 //!
 //! [`uploader`] holds the protocol for one partition, and [`driver`] runs it on the leader.
-//! [`deleted_topics`] runs on the metadata leader. Reads are in `replica/`. The invariants are:
+//! [`deleted_topics`] runs on the metadata leader, and [`scrub`] looks for lost objects. Reads are
+//! in `replica/`. The invariants are:
 //!
 //! - TS1: Every record from the log start offset on is local or in the committed manifest.
 //! - TS2: No object in an existing topic's committed manifest is deleted.
 //! - TS3: Local and remote reads return the same bytes, at every visibility.
 //! - TS4: No store failure moves a reader, a queue or the log start offset.
+//! - TS5: Of a cluster and its copies, only the owner changes the store, or relies on it to delete
+//!   local records.
+//! - TS6: What an uploader did not write itself outlives its last manifest by `delete_after_ms`.
+//! - TS7: A recovered partition has every uploaded record that was not deleted, at its offset.
 
 mod deleted_topics;
 mod directory;
 mod driver;
 mod generations;
 mod local_log;
+mod ownership;
 mod policy;
+mod probes;
 mod recovery;
 mod retention;
+mod scrub;
 #[cfg(test)]
 mod simulation;
 mod status;
@@ -34,10 +42,15 @@ use rand::rngs::SmallRng;
 
 use self::deleted_topics::Findings;
 use self::driver::Driver;
+use self::ownership::Claims;
+pub use self::ownership::NOT_OWNER;
 use self::policy::Policy;
-pub use self::status::CHECK_TIMEOUT;
+use self::probes::Agreement;
+use self::scrub::ScrubSlots;
+pub use self::status::{CHECK_TIMEOUT, SAME_STORE_STEP};
 use self::uploader::Slots;
 use crate::backoff::Backoff;
+use crate::cluster::peer::PeerCalls;
 use crate::cluster::{GroupId, Node, SharedView};
 use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
@@ -60,6 +73,8 @@ pub struct TieringOptions {
     /// The store's normalized URL.
     pub url: String,
     pub timing: Timing,
+    /// The time between two background scrubs of a partition; `None` disables them.
+    pub scrub_interval: Option<Duration>,
     pub seed: u64,
 }
 
@@ -68,7 +83,7 @@ pub struct TieringOptions {
 pub struct Timing {
     /// The longest that a record waits for others to fill an object.
     pub upload_wait_max: Duration,
-    /// How long objects outlive their topic's deletion or a recovery.
+    /// How long objects outlive their topic's deletion, a recovery, or a later leader's manifest.
     pub delete_after_ms: u64,
     pub retention_check: Duration,
 }
@@ -92,9 +107,28 @@ enum TieringError {
     /// An operator has to act.
     #[error("{0}")]
     Blocked(String),
+    #[error("{}", NOT_OWNER)]
+    NotOwner,
+}
+
+impl From<TieringError> for BrokerError {
+    fn from(error: TieringError) -> Self {
+        match error {
+            TieringError::Broker(error) => error,
+            other => Self::RemoteUnavailable { why: other.to_string() },
+        }
+    }
 }
 
 impl TieringError {
+    /// Returns an error with the same message, for another task.
+    fn duplicate(&self) -> Self {
+        match self {
+            Self::Store(error) => Self::Store(error.clone()),
+            other => Self::Blocked(other.to_string()),
+        }
+    }
+
     /// Whether the store responded, but not with what was written. A manifest of a later version is
     /// intact, and replacing it would let the sweep delete its objects.
     fn is_data_loss(&self) -> bool {
@@ -117,15 +151,19 @@ pub struct Tiering {
 /// What a node's tasks share.
 struct Shared {
     node: Node,
+    calls: Arc<dyn PeerCalls>,
     clock: Arc<dyn Clock>,
     tasks: Tasks,
     metrics: Arc<Metrics>,
     options: TieringOptions,
     random: Mutex<SmallRng>,
     slots: Arc<Slots>,
+    scrub_slots: ScrubSlots,
     drivers: Mutex<BTreeMap<GroupId, Driver>>,
     /// Held while the URL is being recorded, so that only one driver proposes it.
     recording_url: tokio::sync::Mutex<()>,
+    claims: Claims,
+    agreement: tokio::sync::Mutex<Agreement>,
     warnings: LogThrottle,
     findings: Mutex<Findings>,
 }
@@ -134,6 +172,7 @@ impl Tiering {
     /// Starts the background tasks, if the node has a store.
     pub fn start(
         node: Node,
+        calls: Arc<dyn PeerCalls>,
         clock: Arc<dyn Clock>,
         tasks: Tasks,
         metrics: Arc<Metrics>,
@@ -143,14 +182,18 @@ impl Tiering {
         let shared = Arc::new(Shared {
             node: node.clone(),
             warnings: LogThrottle::with_interval(Arc::clone(&clock), WARNING_INTERVAL),
+            calls,
             clock,
             tasks,
             metrics,
             random: Mutex::new(SmallRng::seed_from_u64(options.seed)),
             options,
             slots: Arc::default(),
+            scrub_slots: ScrubSlots::default(),
             drivers: Mutex::default(),
             recording_url: tokio::sync::Mutex::default(),
+            claims: Claims::default(),
+            agreement: tokio::sync::Mutex::default(),
             findings: Mutex::default(),
         });
         shared.tasks.spawn(Arc::clone(&shared).run());
@@ -168,7 +211,9 @@ impl Shared {
         tokio::select! {
             () = self.node.stopped() => {}
             () = self.follow_leadership() => {}
+            () = ownership::run(&self) => {}
             () = deleted_topics::run(&self) => {}
+            () = scrub::run(&self) => {}
         }
         self.drivers.lock().clear();
     }

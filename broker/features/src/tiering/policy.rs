@@ -14,6 +14,8 @@ pub(super) struct Policy {
     pub(super) partitions: u32,
     pub(super) config: BTreeMap<String, String>,
     pub(super) mode: Mode,
+    /// Whether only the source's log start offset may delete records.
+    pub(super) is_mirrored: bool,
     /// The size at which an object is uploaded without further delay.
     pub(super) object_bytes: u64,
     pub(super) local: Retention,
@@ -48,7 +50,8 @@ impl Policy {
             _ => Mode::Keep,
         };
         // A mirrored topic follows its source's log start offset instead.
-        let total = match config.delete && !view.mirrors.is_read_only(&topic.name) {
+        let is_mirrored = view.mirrors.is_read_only(&topic.name);
+        let total = match config.delete && !is_mirrored {
             true => Retention { ms: config.retention_ms, bytes: config.retention_bytes },
             false => Retention::default(),
         };
@@ -57,6 +60,7 @@ impl Policy {
             partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
             config: topic.config.clone(),
             mode,
+            is_mirrored,
             object_bytes: config.segment_bytes.min(OBJECT_BYTES_MAX),
             local: Retention {
                 ms: tiering.local_retention_ms,

@@ -8,6 +8,9 @@
 
 mod backlog;
 mod changes;
+pub(super) mod eviction;
+mod grace;
+mod hand_over;
 mod sweep;
 
 use std::collections::BTreeMap;
@@ -15,17 +18,18 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use highwater_proto::epochs::may_span_recovery;
-use highwater_remote::format::{Kind, ListedObject, Manifest, Name};
+use highwater_remote::ErrorKind;
+use highwater_remote::format::{Kind, ListedObject, Manifest, Name, Superseded};
 use parking_lot::Mutex;
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use tokio::sync::{Semaphore, oneshot};
 
 use self::backlog::{Backlog, Due};
 use self::sweep::Sweep;
 use super::directory::Directory;
+use super::ownership::Tenure;
 use super::policy::{Mode, Policy};
 use super::retention::Outline;
 use super::{TieringError, Timing, generations, local_log};
@@ -46,8 +50,11 @@ pub(super) trait Host: Send + Sync {
     fn policy(&self) -> Arc<Policy>;
     /// Returns the topic's mode from metadata that has every earlier change.
     fn confirmed_mode(&self) -> BoxFuture<'_, Result<Mode, TieringError>>;
-    /// Fails unless this node's store is the cluster's.
+    /// Fails unless this node's URL is the cluster's.
     fn claim_store(&self) -> BoxFuture<'_, Result<(), TieringError>>;
+    /// Fails unless this node may change the store now (TS5).
+    fn check_owner(&self) -> BoxFuture<'_, Result<(), TieringError>>;
+    fn tenure(&self) -> Tenure;
     /// Starts `work` where it cannot delay requests.
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
 }
@@ -116,7 +123,8 @@ pub(super) struct Uploader {
     directory: Directory,
     slots: Arc<Slots>,
     timing: Timing,
-    random: SmallRng,
+    /// The random part of all names that this uploader writes.
+    writer_id: u64,
     /// The generation of the last attempt.
     generation: u64,
     summary: Option<Summary>,
@@ -124,7 +132,13 @@ pub(super) struct Uploader {
     /// An object that is in the store but in no committed manifest. A retry can list it.
     uploaded: Option<ListedObject>,
     has_upload_failed: bool,
+    /// The cluster's number of hand-overs when `summary` was last discarded for that reason.
+    handovers: u64,
+    /// Whether the directory may hold a former owner's later manifests.
+    follows_hand_over: bool,
     sweep: Sweep,
+    /// The inherited garbage whose delay is running.
+    superseded: Option<Superseded>,
     pub(super) progress: Arc<Mutex<Progress>>,
 }
 
@@ -144,7 +158,7 @@ impl Uploader {
         directory: Directory,
         slots: Arc<Slots>,
         timing: Timing,
-        seed: u64,
+        writer_id: u64,
     ) -> Option<Self> {
         let view = handle.replica_view();
         view.is_established_leader.then(|| Self {
@@ -156,12 +170,15 @@ impl Uploader {
             directory,
             slots,
             timing,
-            random: SmallRng::seed_from_u64(seed),
+            writer_id,
             generation: 0,
             summary: None,
             due: None,
             uploaded: None,
             has_upload_failed: false,
+            handovers: 0,
+            follows_hand_over: false,
+            superseded: None,
             progress: Arc::default(),
         })
     }
@@ -188,6 +205,11 @@ impl Uploader {
     }
 
     async fn change(&mut self, is_upload_due: bool) -> Result<(), TieringError> {
+        let handovers = self.host.tenure().handovers;
+        if std::mem::replace(&mut self.handovers, handovers) < handovers {
+            // The former owner may have deleted what this uploader remembers.
+            (self.summary, self.uploaded, self.follows_hand_over) = (None, None, true);
+        }
         let Some(pointer) = self.handle.remote_pointer() else { return self.upload().await };
         if self.host.policy().mode == Mode::Delete && pointer.bytes > 0 {
             return self.delete_remote_part().await;
@@ -196,14 +218,42 @@ impl Uploader {
             return self.adopt(pointer).await;
         }
         if self.summary.as_ref().is_none_or(|summary| summary.pointer != pointer) {
-            let _slot = self.slots.manifests.acquire().await;
-            self.summary = Some(Summary::new(pointer, &self.committed_manifest(pointer).await?));
+            self.summarize(pointer).await?;
+            if self.handle.remote_pointer() != Some(pointer) {
+                return Ok(());
+            }
+        }
+        if self.follows_hand_over {
+            self.supersede_former_owner(pointer).await?;
+            self.follows_hand_over = false;
         }
         self.apply_retention().await?;
         if pointer.bytes > 0 && self.is_manifest_outdated() {
             self.update_manifest().await?;
         }
         if is_upload_due { self.upload().await } else { Ok(()) }
+    }
+
+    /// Reads the pointer's manifest into `summary`, or replaces it if another cluster deleted it.
+    async fn summarize(&mut self, pointer: RemotePointer) -> Result<(), TieringError> {
+        let slots = Arc::clone(&self.slots);
+        let mut slot = slots.manifests.acquire().await;
+        let manifest = match self.read_manifest(pointer.manifest).await {
+            Err(error) if error.is_data_loss() => {
+                if matches!(error, TieringError::Store(it) if it.kind == ErrorKind::NotFound) {
+                    drop(slot);
+                    if self.replace_missing_manifest(pointer).await? {
+                        return Ok(());
+                    }
+                    slot = slots.manifests.acquire().await;
+                }
+                self.committed_manifest(pointer).await?
+            }
+            read => read?,
+        };
+        self.summary = Some(Summary::new(pointer, &manifest));
+        drop(slot);
+        Ok(())
     }
 
     /// Whether `topic restore` would get deleted records, old settings or too few partitions.
@@ -267,7 +317,7 @@ impl Uploader {
         let demands = Demands { high_watermark, now_ms, ..Demands::default() };
         let local_start_offset = summary.also_local.expired_to(policy.local, later_bytes, &demands);
         if policy.mode == Mode::Upload && local_start_offset > self.handle.local_start_offset() {
-            self.commit(Some(pointer), RemotePointer { local_start_offset, ..pointer }).await?;
+            self.evict(pointer, local_start_offset).await?;
         }
         Ok(())
     }
@@ -306,6 +356,7 @@ impl Uploader {
             );
             debug_assert!(pointer.local_start_offset >= before.local_start_offset);
         }
+        self.host.check_owner().await?;
         let change =
             RemoteChange { leader_epoch: self.leader_epoch, predecessor, pointer: Some(pointer) };
         if self.handle.commit_remote(change).await? {
@@ -319,6 +370,8 @@ impl Uploader {
     async fn committed_manifest(&self, pointer: RemotePointer) -> Result<Manifest, TieringError> {
         match self.read_manifest(pointer.manifest).await {
             Err(error) if error.is_data_loss() => {
+                // In a copy, or in another store, the manifest is not lost and a trim is wrong.
+                self.host.check_owner().await?;
                 if self.handle.log_start_offset() >= pointer.end_offset {
                     return Ok(Manifest::default());
                 }
@@ -329,6 +382,12 @@ impl Uploader {
             }
             result => result,
         }
+    }
+
+    async fn put(&self, name: Name, kind: Kind, bytes: Bytes) -> Result<(), TieringError> {
+        self.host.check_owner().await?;
+        self.directory.store.put(&self.directory.key(name, kind), bytes).await?;
+        Ok(())
     }
 
     async fn read_manifest(&self, name: Name) -> Result<Manifest, TieringError> {

@@ -36,11 +36,19 @@ impl Kind {
 pub struct Name {
     /// The generation of the manifest, or of the first manifest that may list the object.
     pub generation: u64,
-    /// Distinguishes attempts at the same generation.
+    /// Distinguishes the writers of the same generation.
     pub random: u64,
 }
 
 impl Name {
+    /// The low bits of a generation count a leader's attempts. The others are its leader epoch.
+    pub const COUNTER_BITS: u32 = 32;
+
+    /// Returns the epoch of the leader that wrote it.
+    pub fn leader_epoch(self) -> u64 {
+        self.generation >> Self::COUNTER_BITS
+    }
+
     /// Returns the key in a partition's `directory`.
     pub fn key(self, directory: &str, kind: Kind) -> String {
         format!("{directory}/{self}.{}", kind.extension())

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use highwater_broker::config::Config;
 use highwater_proto::v1;
 use highwater_proto::v1::remote_service_client::RemoteServiceClient;
-use highwater_remote::format::Manifest;
+use highwater_remote::format::{CLAIMS_DIRECTORY, Manifest, Name};
 use highwater_remote::{Fault, MemoryStore, Operation};
 use tonic::transport::Channel;
 
@@ -187,8 +187,8 @@ async fn restart_keeps_the_log_start_and_a_new_replica_copies_only_the_local_par
 async fn lost_responses_and_denied_deletions_leave_neither_gaps_nor_orphans() {
     let tiered = Tiered::start(|_| {}).await;
     let mut puts = 0;
-    tiered.store.set_faults(move |operation, _| match operation {
-        Operation::Put => {
+    tiered.store.set_faults(move |operation, key| match operation {
+        Operation::Put if Name::parse(key).is_some() => {
             puts += 1;
             (puts % 3 == 1).then_some(Fault::UnknownOutcome)
         }
@@ -252,7 +252,9 @@ async fn deleted_topic_is_swept_after_its_delay_and_an_unknown_one_never() {
     assert!(tiered.keys(".events").iter().any(|key| key.contains(&id)));
     tiered.skip_a_day();
     tiered.until_status("the topic being forgotten", |it| it.deleted_topic_ids.is_empty()).await;
-    assert_eq!(tiered.store.keys(), [unknown]);
+    let mut keys = tiered.store.keys();
+    keys.retain(|key| !key.contains(CLAIMS_DIRECTORY));
+    assert_eq!(keys, [unknown]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -320,7 +322,7 @@ async fn node_with_another_url_is_reported_and_uploads_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recovery_from_an_old_copy_adopts_its_objects_and_sweeps_the_lost_ones_later() {
+async fn recovery_from_an_old_copy_continues_after_the_uploads_and_repeats_the_trim() {
     let mut tiered = Tiered::start(|config| config.remote.delete_after_ms = DAY_MS).await;
     tiered.upload(0..3).await;
     tiered.until_dropped(3).await;
@@ -329,7 +331,7 @@ async fn recovery_from_an_old_copy_adopts_its_objects_and_sweeps_the_lost_ones_l
     tiered.trim(1).await;
     tiered.upload(3..5).await;
     tiered.nodes.stop_all().await;
-    let lost = tiered.keys(".events").pop().unwrap();
+    let lost_manifest = tiered.keys(".manifest").pop().unwrap();
     for index in 0..3 {
         if index > 0 {
             std::fs::remove_dir_all(tiered.nodes.group_dir(index, tiered.raft_group)).unwrap();
@@ -342,9 +344,18 @@ async fn recovery_from_an_old_copy_adopts_its_objects_and_sweeps_the_lost_ones_l
     })
     .await;
     tiered.upload(30..31).await;
-    tiered.assert_reads([1, 2, 30]).await;
-    assert!(tiered.store.object(&lost).is_some());
+    tiered.assert_reads([1, 2, 3, 4, 30]).await;
+    assert!(tiered.store.object(&lost_manifest).is_some());
+    // The new replicas receive the pointer in a snapshot.
+    tiered.until_dropped(6).await;
+    tiered.nodes.transfer("orders", 0, 1).await;
+    tiered.assert_reads([1, 2, 3, 4, 30]).await;
+    // One delay follows the recovery, and another the listing that then finds the garbage.
+    tiered.until_partition("the new leader's uploader", |it| it.leader_node_id == 2).await;
     tiered.skip_a_day();
-    tiered.until_swept_to(3).await;
-    tiered.assert_reads([1, 2, 30]).await;
+    until("the garbage being noted", || async { !tiered.keys("/superseded").is_empty() }).await;
+    assert!(tiered.store.object(&lost_manifest).is_some());
+    tiered.skip_a_day();
+    tiered.until_swept_to(5).await;
+    tiered.assert_reads([1, 2, 3, 4, 30]).await;
 }

@@ -398,6 +398,7 @@ impl Subject for Clients {
                 "mirror changed"
             }
             Command::RecordRemoteUrl(_) | Command::ForgetRemoteTopic(_) => "tiering changed",
+            Command::ChangeRemoteOwnership(_) => "claims changed",
         }
     }
 }

@@ -23,10 +23,12 @@ use crate::cluster::settings::cluster_config::{CLUSTER_CONFIG_LEVEL, ClusterConf
 use crate::cluster::settings::group_config;
 use crate::cluster::settings::names::check_topic_name;
 use crate::cluster::settings::queue_settings::{FILTERS_LEVEL, QueueSettings};
+use crate::cluster::settings::topic_patterns::{EXCLUSIONS_LEVEL, has_exclusion};
 use crate::cluster::topic_config::TIERING_LEVEL;
 use crate::cluster::view::TopicView;
 use crate::cluster::view::kept_filters::KEPT_FILTERS_LEVEL;
 use crate::cluster::view::queues::QUEUES_LEVEL;
+use crate::cluster::view::remote_ownership::OWNERSHIP_LEVEL;
 use crate::cluster::{GroupId, METADATA_GROUP, MIRRORS_LEVEL, NodeId, QueueOrder};
 use crate::error::{
     Argument, BrokerError, CapacityLimit, MirrorErrorKind, QueueErrorKind, check_feature_level,
@@ -377,7 +379,9 @@ impl Node {
         self.check_partitions_limit(partitions)
     }
 
-    pub(super) fn check_partitions_limit(&self, added: u32) -> Result<(), BrokerError> {
+    /// Fails if the cluster cannot have `added` more partitions.
+    #[doc(hidden)]
+    pub fn check_partitions_limit(&self, added: u32) -> Result<(), BrokerError> {
         let limit = self.inner.config.partitions_max;
         let total = self.metadata().topics.partition_count() as u64 + u64::from(added);
         if total > u64::from(limit) {
@@ -492,10 +496,15 @@ pub(super) fn needed_level(command: &Command) -> u32 {
         Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
         Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
         Command::RejectTopic(_) => REJECTED_TOPICS_LEVEL,
-        Command::CreateMirror(_) | Command::ChangeMirror(_) | Command::FailMirroredTopic(_) => {
-            MIRRORS_LEVEL
-        }
+        Command::CreateMirror(it) if has_exclusion(&it.patterns) => EXCLUSIONS_LEVEL,
+        Command::ChangeMirror(internal::ChangeMirror {
+            change: Some(internal::change_mirror::Change::SetPatterns(it)),
+            ..
+        }) if has_exclusion(&it.patterns) => EXCLUSIONS_LEVEL,
+        Command::ChangeMirror(change) => super::mirror_commands::needed_level(change),
+        Command::CreateMirror(_) | Command::FailMirroredTopic(_) => MIRRORS_LEVEL,
         Command::RecordRemoteUrl(_) | Command::ForgetRemoteTopic(_) => TIERING_LEVEL,
+        Command::ChangeRemoteOwnership(_) => OWNERSHIP_LEVEL,
         Command::CreateQueue(it) if !it.kept_filters.is_empty() => KEPT_FILTERS_LEVEL,
         Command::UpdateQueue(it) if it.kept.is_some() => KEPT_FILTERS_LEVEL,
         Command::CreateQueue(it) if it.settings.contains_key(QueueSettings::FILTER) => {
@@ -645,6 +654,19 @@ mod tests {
         let why = check_level(&command, |_| 2, 1).unwrap_err().to_string();
         assert!(why.contains("feature level 2"), "{why}");
         check_level(&command, |_| 2, 2).unwrap();
+    }
+
+    #[test]
+    fn exclusion_in_a_mirrors_patterns_needs_feature_level_eight() {
+        for (pattern, level) in [("a", 7), ("!a", 8)] {
+            let patterns = vec!["*".to_owned(), pattern.to_owned()];
+            let create = internal::MirrorImage { patterns: patterns.clone(), ..Default::default() };
+            let set = internal::SetMirrorPatterns { patterns };
+            let change = Some(internal::change_mirror::Change::SetPatterns(set));
+            let alter = internal::ChangeMirror { change, ..Default::default() };
+            assert_eq!(needed_level(&Command::CreateMirror(create)), level);
+            assert_eq!(needed_level(&Command::ChangeMirror(alter)), level);
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_proto::internal::TieringImage;
 
 use super::TopicView;
+use super::remote_ownership::Ownership;
 use crate::cluster::topic_config::{self, TieringConfig, TopicConfig, TopicHistory};
 use crate::error::BrokerError;
 use crate::shared_map::SharedMap;
@@ -21,6 +22,7 @@ pub struct TieringCatalog {
     /// Deletion times by topic id. Only an entry here authorizes deleting all of a topic's objects.
     deleted_ms: SharedMap<String, i64>,
     recovered_ms: Option<i64>,
+    ownership: Arc<Ownership>,
 }
 
 impl TieringCatalog {
@@ -46,6 +48,15 @@ impl TieringCatalog {
     /// Returns the time of the last recovery of the metadata or of a tiered partition.
     pub fn recovered_ms(&self) -> Option<i64> {
         self.recovered_ms
+    }
+
+    /// Returns what the cluster knows about the claims to its objects.
+    pub fn ownership(&self) -> &Arc<Ownership> {
+        &self.ownership
+    }
+
+    pub(crate) fn ownership_mut(&mut self) -> &mut Ownership {
+        Arc::make_mut(&mut self.ownership)
     }
 
     /// Rejects a configuration that conflicts with how `topic` has stored its records so far.
@@ -102,6 +113,7 @@ impl TieringCatalog {
     fn release_unused_url(&mut self) {
         if self.topics.len() + self.deleted_ms.len() == 0 {
             self.url = None;
+            self.ownership_mut().release_store();
         }
     }
 
@@ -116,6 +128,7 @@ impl TieringCatalog {
             once_compacted: self.once_compacted.keys().cloned().collect(),
             deleted_ms: self.deleted_ms.iter().cloned().collect(),
             recovered_ms: self.recovered_ms,
+            ownership: self.ownership.to_image(),
         };
         (image != TieringImage::default()).then_some(image)
     }
@@ -127,6 +140,7 @@ impl TieringCatalog {
             once_compacted: image.once_compacted.into_iter().map(|name| (name, ())).collect(),
             deleted_ms: image.deleted_ms.into_iter().collect(),
             recovered_ms: image.recovered_ms,
+            ownership: Arc::new(image.ownership.map(Ownership::from_image).unwrap_or_default()),
         }
     }
 }

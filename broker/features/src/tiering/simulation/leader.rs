@@ -11,11 +11,12 @@ use rand::Rng;
 use crate::replica::PartitionHandle;
 use crate::replica::simulation::{Cluster, Phase, poll_now};
 use crate::tiering::directory::Directory;
+use crate::tiering::ownership::Tenure;
 use crate::tiering::policy::{Mode, Policy};
 use crate::tiering::uploader::{Host, Step, Uploader};
 use crate::tiering::{TieringError, Timing};
 
-const TIMING: Timing = Timing {
+pub(super) const TIMING: Timing = Timing {
     upload_wait_max: Duration::from_secs(1),
     delete_after_ms: 1_500,
     retention_check: Duration::from_millis(200),
@@ -27,6 +28,8 @@ struct SimulatedHost {
     committed: Arc<Mutex<Policy>>,
     /// This node's copy, which lags.
     policy: Mutex<Arc<Policy>>,
+    /// Whether the node may change the store, and its cluster's tenure.
+    ownership: Mutex<(bool, Tenure)>,
 }
 
 impl Host for SimulatedHost {
@@ -50,6 +53,15 @@ impl Host for SimulatedHost {
         Box::pin(ready(Ok(())))
     }
 
+    fn check_owner(&self) -> BoxFuture<'_, Result<(), TieringError>> {
+        let is_owner = self.ownership.lock().0;
+        Box::pin(ready(if is_owner { Ok(()) } else { Err(TieringError::NotOwner) }))
+    }
+
+    fn tenure(&self) -> Tenure {
+        self.ownership.lock().1
+    }
+
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         work();
     }
@@ -68,10 +80,11 @@ pub(super) struct Leader {
     pub(super) node: u64,
     pub(super) handle: PartitionHandle,
     process: u64,
-    leader_epoch: u64,
+    pub(super) leader_epoch: u64,
     host: Arc<SimulatedHost>,
     /// `None` after the last step.
     step: Option<RunningStep>,
+    pub(super) step_started_at: Duration,
     resume_at: Duration,
 }
 
@@ -88,12 +101,20 @@ impl Leader {
             clocks: Mutex::new((cluster.now(), cluster.wall_ms(node))),
             committed: Arc::clone(committed),
             policy: Mutex::new(Arc::new(committed.lock().clone())),
+            ownership: Mutex::new((true, Tenure::default())),
         });
         let seed = cluster.random().random();
         let uploader =
             Uploader::new(host.clone(), handle.clone(), directory, Arc::default(), TIMING, seed)?;
         let (step, leader_epoch) = (Some(next_step(uploader)), handle.leader_epoch());
-        Some(Self { node, handle, process, leader_epoch, host, step, resume_at: Duration::ZERO })
+        let (step_started_at, resume_at) = (cluster.now(), Duration::ZERO);
+        Some(Self { node, handle, process, leader_epoch, host, step, step_started_at, resume_at })
+    }
+
+    /// Returns whether the uploader learns of a hand-over.
+    pub(super) fn set_ownership(&self, is_owner: bool, tenure: Tenure) -> bool {
+        let (_, before) = std::mem::replace(&mut *self.host.ownership.lock(), (is_owner, tenure));
+        before.handovers < tenure.handovers
     }
 
     pub(super) fn is_alive(&self, cluster: &Cluster<'_>) -> bool {
@@ -131,6 +152,7 @@ impl Leader {
         if !matches!(result, Ok(Step::Changed)) {
             self.resume_at = cluster.now() + TIMING.retention_check;
         }
+        self.step_started_at = cluster.now();
         self.step = uploader.is_current().then(|| next_step(uploader));
     }
 }

@@ -4,8 +4,11 @@
 //! operator trims the partition and turns tiering off and on, which nodes learn late.
 
 mod clients;
+mod copies;
 mod leader;
+pub(super) mod metadata;
 mod oracle;
+mod recoveries;
 mod tests;
 
 use std::sync::Arc;
@@ -17,6 +20,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use self::clients::Producers;
+use self::copies::Copies;
 use self::leader::Leader;
 use self::oracle::Oracle;
 use super::directory::Directory;
@@ -35,6 +39,9 @@ enum Bug {
     SweepIgnoresGenerations,
     AbortedTransactionsNotStored,
     OutageMovesLogStart,
+    UploaderIgnoresOwner,
+    InheritedClaimIsTrusted,
+    SweepIgnoresGrace,
 }
 
 #[derive(Default)]
@@ -52,9 +59,35 @@ struct Simulation {
     healed_at_offset: u64,
     oracle: Oracle,
     bug: Option<Bug>,
+    /// `None` if the cluster is never copied.
+    copies: Option<Copies>,
+}
+
+/// Makes the store serve one request, with `fault`, and hold the others. Returns where that request
+/// is recorded.
+fn serve_one_request(
+    store: &MemoryStore,
+    fault: Option<Fault>,
+) -> Arc<Mutex<Option<(Operation, String)>>> {
+    let request = Arc::new(Mutex::new(None));
+    let served = Arc::clone(&request);
+    store.set_faults(move |operation, key| {
+        let mut served = served.lock();
+        if served.is_some() {
+            return Some(Fault::Hang);
+        }
+        *served = Some((operation, key.to_owned()));
+        fault
+    });
+    request
 }
 
 impl Simulation {
+    fn with_copies(bug: Option<Bug>) -> Self {
+        let store = MemoryStore::new();
+        Self { copies: Some(Copies::new(store.clone(), bug)), store, bug, ..Self::default() }
+    }
+
     fn operate(&mut self, cluster: &mut Cluster<'_>) {
         if cluster.fault_chance(1) && cluster.random().random_bool(0.5) {
             cluster.count("store outages");
@@ -99,21 +132,24 @@ impl Simulation {
             true => Some(Fault::Unavailable),
             false => cluster.fault_chance(80).then(|| FAULTS[cluster.random().random_range(0..3)]),
         };
-        let request = Arc::new(Mutex::new(None));
-        let served = Arc::clone(&request);
-        self.store.set_faults(move |operation, key| {
-            let mut served = served.lock();
-            if served.is_some() {
-                return Some(Fault::Hang);
-            }
-            *served = Some((operation, key.to_owned()));
-            fault
-        });
+        let request = serve_one_request(&self.store, fault);
+        let step_started_at = leader.step_started_at;
+        if let Some(copies) = &mut self.copies {
+            copies.inform(cluster, leader);
+        }
         leader.poll(cluster);
         let Some((operation, key)) = request.lock().take() else { return };
         cluster.log(format_args!("{} {operation:?} {key}: {fault:?}", leader.node));
         if leader.is_deposed() {
             cluster.count("requests by deposed leaders");
+        }
+        if let Some(copies) = &mut self.copies {
+            copies.check_request(cluster.now(), leader, step_started_at, operation, &key);
+            if self.bug == Some(Bug::SweepIgnoresGrace) && operation == Operation::Delete {
+                for key in self.oracle.unlisted_keys() {
+                    copies.check_request(cluster.now(), leader, step_started_at, operation, &key);
+                }
+            }
         }
         match (self.bug, operation) {
             (Some(Bug::FailedUploadCountsAsStored), Operation::Put)
@@ -179,6 +215,9 @@ impl Feature for Simulation {
         self.oracle.observe_clocks(cluster);
         self.operate(cluster);
         self.producers.step(cluster, self.group);
+        if let Some(copies) = &mut self.copies {
+            copies.step(cluster, &self.oracle);
+        }
         self.start_leaders(cluster);
         for mut leader in std::mem::take(&mut self.leaders) {
             if leader.is_due(cluster) {
@@ -204,7 +243,8 @@ impl Feature for Simulation {
         if uploaded_to.max(self.oracle.log_start_offset) < end {
             return Some(format!("offsets {uploaded_to} to {end} are not uploaded"));
         }
-        self.oracle.leaked_key().map(|key| format!("{key} is never deleted"))
+        let foreign = self.copies.as_ref().and_then(Copies::leaked_key).cloned();
+        self.oracle.leaked_key().or(foreign).map(|key| format!("{key} is never deleted"))
     }
 
     fn check_final_state(&mut self, _: &mut Cluster<'_>) {

@@ -76,14 +76,26 @@ impl Oracle {
     }
 
     fn is_listed(&self, key: &str) -> bool {
-        match Name::parse(key).unwrap() {
-            (name, Kind::Manifest) => name == self.pointer.manifest,
-            (name, Kind::Object) => self.manifest.objects.iter().any(|it| it.name == name),
+        match Name::parse(key) {
+            Some((name, Kind::Manifest)) => name == self.pointer.manifest,
+            Some((name, Kind::Object)) => self.manifest.objects.iter().any(|it| it.name == name),
+            None => false,
         }
     }
 
+    pub(super) fn manifest_name(&self) -> Name {
+        self.pointer.manifest
+    }
+
+    /// Returns the keys of the committed manifest and its objects.
+    pub(super) fn listed_keys(&self) -> Vec<String> {
+        let objects = self.manifest.objects.iter().map(|it| it.name.key(DIRECTORY, Kind::Object));
+        objects.chain([self.pointer.manifest.key(DIRECTORY, Kind::Manifest)]).collect()
+    }
+
     pub(super) fn unlisted_keys(&self) -> Vec<String> {
-        self.store.keys().into_iter().filter(|key| !self.is_listed(key)).collect()
+        let keys = self.store.keys().into_iter();
+        keys.filter(|key| Name::parse(key).is_some() && !self.is_listed(key)).collect()
     }
 
     /// Returns a key that an idle uploader should have deleted, if there is one.
@@ -219,7 +231,7 @@ impl Oracle {
     }
 
     /// Returns the entries that overlap `from..to`.
-    fn entries(&self, from: u64, to: u64) -> &[(StoredEntry, BatchHeader)] {
+    pub(super) fn entries(&self, from: u64, to: u64) -> &[(StoredEntry, BatchHeader)] {
         let first = self.log.partition_point(|(entry, _)| entry.end_offset() <= from);
         &self.log[first..self.log.partition_point(|(entry, _)| entry.base_offset < to)]
     }

@@ -53,3 +53,38 @@ fn ts3_detects_an_object_without_its_aborted_transactions() {
 fn ts4_detects_a_store_failure_that_moves_the_log_start() {
     assert_detects("TS4", Bug::OutageMovesLogStart);
 }
+
+const COPIES: Runs = Runs {
+    group: "copies",
+    workload: || Workload::Feature(Box::new(Simulation::with_copies(None))),
+    expected: &[
+        ("manifests committed", 50),
+        ("copies started", 20),
+        ("checks that stopped a copy", 20),
+    ],
+};
+
+#[test]
+fn only_the_owner_changes_the_store_under_any_fault() {
+    COPIES.check_seeds();
+}
+
+fn assert_copies_detect(invariant: &str, bug: Bug) {
+    let workload = || Workload::Feature(Box::new(Simulation::with_copies(Some(bug))));
+    Runs::assert_fails(&format!("{bug:?}"), &format!("{invariant} is violated"), 20, workload);
+}
+
+#[test]
+fn ts5_detects_an_uploader_that_does_not_check_the_owner() {
+    assert_copies_detect("TS5", Bug::UploaderIgnoresOwner);
+}
+
+#[test]
+fn ts5_detects_a_process_that_trusts_an_inherited_claim() {
+    assert_copies_detect("TS5", Bug::InheritedClaimIsTrusted);
+}
+
+#[test]
+fn ts6_detects_a_sweep_that_deletes_inherited_garbage_at_once() {
+    assert_copies_detect("TS6", Bug::SweepIgnoresGrace);
+}

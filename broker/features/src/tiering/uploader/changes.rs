@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_remote::format::{Kind, ListedObject, Manifest, Name, OBJECTS_MAX};
-use rand::Rng;
 
 use super::{Summary, Uploader, pending_offsets};
 use crate::error::BrokerError;
@@ -16,13 +15,15 @@ use crate::tiering::{TieringError, generations, local_log};
 impl Uploader {
     /// Uploads the oldest pending records, and lists them.
     pub(super) async fn upload(&mut self) -> Result<(), TieringError> {
+        // Before an object is built for nothing.
+        self.host.check_owner().await?;
         if self.listable_object(self.handle.remote_pointer()).is_none() {
             let slots = Arc::clone(&self.slots);
             let _slot = slots.uploads.acquire().await;
             if self.has_upload_failed {
                 // Otherwise every retry during an outage would read and hash a whole object.
-                let probe = self.next_name().key(&self.directory.path, Kind::Object);
-                self.directory.store.put(&probe, Bytes::new()).await?;
+                let probe = self.next_name();
+                self.put(probe, Kind::Object, Bytes::new()).await?;
             }
             let (handle, offsets) = (self.handle.clone(), pending_offsets(&self.handle));
             if offsets.is_empty() {
@@ -31,8 +32,7 @@ impl Uploader {
             let (name, size) = (self.next_name(), self.host.policy().object_bytes);
             let build = move || local_log::build_object(&handle, offsets, size, name);
             let (mut object, bytes) = self.blocking(build).await??;
-            let key = self.directory.key(name, Kind::Object);
-            let stored = self.directory.store.put(&key, bytes.clone()).await;
+            let stored = self.put(name, Kind::Object, bytes.clone()).await;
             // Returning 64 MiB to the operating system takes milliseconds.
             self.host.spawn_blocking(Box::new(move || drop(bytes)));
             self.has_upload_failed = stored.is_err();
@@ -76,8 +76,17 @@ impl Uploader {
         if self.host.confirmed_mode().await? != Mode::Delete {
             return Ok(());
         }
+        self.host.check_owner().await?;
         let pointer = self.handle.remote_pointer();
-        self.trim(pointer.map_or(0, |it| it.local_start_offset)).await?;
+        let local_start = pointer.map_or(0, |it| it.local_start_offset);
+        if self.host.policy().is_mirrored && local_start > self.handle.log_start_offset() {
+            return Err(TieringError::Blocked(format!(
+                "tiering is off, but the mirrored events before offset {local_start} are only in \
+                 the store, and would be deleted once the mirror stops; set \
+                 remote.storage.enable=true to keep them"
+            )));
+        }
+        self.trim(local_start).await?;
         self.replace_manifest(pointer, Manifest::default()).await?;
         self.sweep.list_by(self.host.now());
         Ok(())
@@ -86,6 +95,7 @@ impl Uploader {
     /// Replaces a pointer from before a recovery with one to the objects that are left.
     pub(super) async fn adopt(&mut self, pointer: RemotePointer) -> Result<(), TieringError> {
         debug_assert!(self.may_predate_recovery(Some(pointer)), "{pointer:?} needs no adoption");
+        self.host.check_owner().await?;
         let slots = Arc::clone(&self.slots);
         let _slot = slots.manifests.acquire().await;
         let recovered = Recovered {
@@ -98,7 +108,7 @@ impl Uploader {
         for name in recovered.candidates() {
             adopted = match self.read_manifest(name).await {
                 Err(error) if error.is_data_loss() => None,
-                read => recovered.adopt(read?),
+                read => recovered.adopt_from(name, read?),
             };
             if adopted.is_some() {
                 break;
@@ -117,7 +127,7 @@ impl Uploader {
             let cut = move || recovery::prefix(&whole, &bytes, pointer.local_start_offset, name);
             let (object, bytes) =
                 self.blocking(cut).await?.map_err(|error| TieringError::Format(key, error))?;
-            self.directory.store.put(&self.directory.key(name, Kind::Object), bytes).await?;
+            self.put(name, Kind::Object, bytes).await?;
             manifest.objects.push(object);
         }
         self.trim(manifest.log_start_offset).await?;
@@ -125,7 +135,7 @@ impl Uploader {
     }
 
     /// Writes `manifest` without the objects below the log start offset, and commits it.
-    async fn replace_manifest(
+    pub(super) async fn replace_manifest(
         &mut self,
         predecessor: Option<RemotePointer>,
         mut manifest: Manifest,
@@ -155,13 +165,13 @@ impl Uploader {
         let name = self.next_name();
         let local_start = predecessor.map_or(0, |it| it.local_start_offset).max(log_start);
         let encode = move || {
-            let pointer = pointer_to(name, &manifest, local_start);
+            let pointer = RemotePointer::for_manifest(name, &manifest, local_start);
             (Summary::new(pointer, &manifest), manifest.encode())
         };
         let (summary, encoded) = self.blocking(encode).await?;
         let key = self.directory.key(name, Kind::Manifest);
-        let bytes = encoded.map_err(|error| TieringError::Format(key.clone(), error))?;
-        self.directory.store.put(&key, bytes).await?;
+        let bytes = encoded.map_err(|error| TieringError::Format(key, error))?;
+        self.put(name, Kind::Manifest, bytes).await?;
         self.commit(predecessor, summary.pointer).await?;
         self.summary = Some(summary);
         self.sweep.add_unlisted(unlisted);
@@ -173,22 +183,6 @@ impl Uploader {
     fn next_name(&mut self) -> Name {
         let committed = self.handle.remote_pointer().map_or(0, |it| it.manifest.generation);
         self.generation = generations::next(self.generation.max(committed), self.leader_epoch);
-        Name { generation: self.generation, random: self.random.random() }
-    }
-}
-
-fn pointer_to(name: Name, manifest: &Manifest, local_start_offset: u64) -> RemotePointer {
-    let times = || manifest.objects.iter().map(|object| object.last_append_time_ms);
-    RemotePointer {
-        manifest: name,
-        start_offset: manifest
-            .objects
-            .first()
-            .map_or(manifest.log_start_offset, |it| it.base_offset),
-        end_offset: manifest.end_offset().unwrap_or(manifest.log_start_offset),
-        bytes: manifest.bytes(),
-        oldest_time_ms: times().min().unwrap_or(0),
-        newest_time_ms: times().max().unwrap_or(0),
-        local_start_offset,
+        Name { generation: self.generation, random: self.writer_id }
     }
 }

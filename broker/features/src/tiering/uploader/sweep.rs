@@ -1,8 +1,10 @@
 //! Deletes what a partition's committed manifest does not list.
 //!
-//! What a commit unlists is deleted at once. Orphans and the leftovers of failed deletions are found
+//! What a commit unlists is deleted at once, if this uploader wrote it. All other garbage is found
 //! by a listing, which is rare because its cost grows with the partition.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_remote::format::{Kind, Name};
@@ -19,6 +21,8 @@ pub(super) struct Sweep {
     /// The monotonic time of the next listing, if there may be orphans.
     list_at: Option<Duration>,
     failures: u32,
+    /// A former owner's names that are garbage although the generations have not passed them.
+    disowned: BTreeSet<Name>,
 }
 
 /// What one sweep does.
@@ -39,6 +43,10 @@ impl Sweep {
 
     pub(super) fn add_unlisted(&mut self, names: Vec<(Name, Kind)>) {
         self.unlisted.extend(names);
+    }
+
+    pub(super) fn disown(&mut self, names: Vec<Name>) {
+        self.disowned = names.into_iter().collect();
     }
 
     pub(super) fn list_by(&mut self, at: Duration) {
@@ -78,9 +86,16 @@ impl Uploader {
             self.sweep.take_task(self.host.now(), self.host.trusted_time_ms(), sweep_after_ms);
         let result = match task {
             Task::Nothing => return,
-            Task::Delete(unlisted) => self.delete(pointer, &unlisted).await,
+            Task::Delete(mut unlisted) => {
+                unlisted.retain(|(name, _)| self.needs_no_grace(*name));
+                self.delete(pointer, &unlisted).await
+            }
             Task::List => self.delete_garbage(pointer).await,
         };
+        if matches!(result, Err(TieringError::NotOwner)) {
+            // That is reported once for the whole cluster.
+            return self.sweep.list_by(self.host.now() + self.timing.list_delay());
+        }
         if let Err(error) = &result {
             tracing::debug!(directory = self.directory.path, %error, "a sweep failed");
             self.directory.metrics.tiering_failed();
@@ -92,16 +107,23 @@ impl Uploader {
         self.progress.lock().sweep_error = result.err().map(|error| error.to_string());
     }
 
-    async fn delete_garbage(&self, pointer: RemotePointer) -> Result<(), TieringError> {
-        let _slot = self.slots.manifests.acquire().await;
+    async fn delete_garbage(&mut self, pointer: RemotePointer) -> Result<(), TieringError> {
+        self.host.check_owner().await?;
+        let slots = Arc::clone(&self.slots);
+        let _slot = slots.manifests.acquire().await;
         let manifest = self.read_manifest(pointer.manifest).await?;
-        let listing = self.directory.list().await?;
+        let mut listing = self.directory.list().await?;
+        let disowned: Vec<_> =
+            listing.extract_if(.., |(name, _)| self.sweep.disowned.contains(name)).collect();
         let find = move || generations::garbage(pointer.manifest, &manifest, listing);
         let garbage = self.blocking(find).await?;
-        self.delete(pointer, &garbage).await
+        let (own, inherited): (Vec<_>, Vec<_>) =
+            garbage.into_iter().chain(disowned).partition(|(name, _)| self.needs_no_grace(*name));
+        self.delete(pointer, &own).await?;
+        self.delete_after_grace(pointer, inherited).await
     }
 
-    async fn delete(
+    pub(super) async fn delete(
         &self,
         pointer: RemotePointer,
         names: &[(Name, Kind)],
@@ -110,7 +132,7 @@ impl Uploader {
             !names.contains(&(pointer.manifest, Kind::Manifest)),
             "the committed manifest would be deleted (TS2)"
         );
-        Ok(self.directory.delete(names).await?)
+        self.directory.delete(names, &|| self.host.check_owner()).await
     }
 }
 

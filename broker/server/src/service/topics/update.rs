@@ -63,10 +63,14 @@ impl TopicUpdate<'_> {
         let mut request = self.request.clone();
         let topic = service.check_update(&mut request)?;
         let mut planned = summary(&topic);
+        if request.partitions > planned.partitions {
+            service.node.check_partitions_limit(request.partitions - planned.partitions)?;
+        }
         planned.partitions = planned.partitions.max(request.partitions);
         planned.config = topic_config::changed(&topic.config, &request.set, &request.unset);
         let (deletion, deleted_offsets) =
             service.preview_deletion(principal, &topic, &planned.config).await;
+        service.check_mirror_keeps_records(&topic, &deletion)?;
         let current =
             service.authorizer.may_see_config(principal, &topic.name).then(|| summary(&topic));
         if current.is_none() {
@@ -208,6 +212,29 @@ impl TopicService {
         topic_config::check_tiering(name, &changed, has_store)
     }
 
+    /// Rejects an update that deletes a mirrored topic's records, which its mirror would not copy
+    /// again. Of the settings that users may change there, only turning tiering off does that.
+    fn check_mirror_keeps_records(
+        &self,
+        topic: &TopicView,
+        deletion: &Deletion,
+    ) -> Result<(), BrokerError> {
+        let may_delete = deletion.records > 0 || deletion.unknown_partitions > 0;
+        if !may_delete || !self.node.shared_view().mirrors.is_read_only(&topic.name) {
+            return Ok(());
+        }
+        let effect = deletion.summary().unwrap_or_else(|| "may delete records".to_owned());
+        Err(Argument::TopicConfig.error_for(
+            "remote.storage.enable",
+            format!(
+                "turning it off {effect} in the mirrored topic '{}', and the mirror would not copy \
+                 them again; stop the uploads with remote.log.copy.disable=true, or delete the \
+                 topic here to copy it again without tiering",
+                topic.name
+            ),
+        ))
+    }
+
     /// Applies an update through the handle that its authorization returned. If it deletes records,
     /// a warning is logged and returned.
     pub(in crate::service) async fn apply_update(
@@ -223,6 +250,7 @@ impl TopicService {
         let v1::TopicServiceUpdateRequest { name, set, unset, partitions } = request;
         let planned = topic_config::changed(&before.config, &set, &unset);
         let (deletion, _) = Box::pin(self.preview_deletion(principal, &before, &planned)).await;
+        self.check_mirror_keeps_records(&before, &deletion)?;
         let update =
             internal::UpdateTopic { name: name.clone(), set, unset, id: before.id.clone() };
         node.propose_command(cluster::command(Command::UpdateTopic(update))).await?;

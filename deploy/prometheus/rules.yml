@@ -1,4 +1,4 @@
-# Alerts for Highwater. docs/reference/metrics.md lists every series used here except Prometheus' `up`.
+# Alerts for Highwater. docs/reference/metrics.md lists every series used here except Prometheus' `up` and those of backups.
 # docs/guides/runbook.md has a runbook entry for each alert.
 # Use one scrape job per cluster: every rule keeps the `job` label to identify the cluster.
 # Tested by rules_test.yml: promtool check rules rules.yml && promtool test rules rules_test.yml
@@ -260,6 +260,14 @@ groups:
           summary: "mirror {{ $labels.mirror }} of {{ $labels.job }} is not copying everything"
           action: "broker-cli mirror describe {{ $labels.mirror }}; see docs/guides/runbook.md, 'A mirror is behind'"
 
+      - alert: HighwaterRemoteNotOwned
+        expr: max by (job) (highwater_remote_not_owner) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} does not own its objects in the object store, or a node uses another store"
+          action: "broker-cli remote status; see docs/guides/runbook.md, 'Another cluster owns the objects'"
+
       - alert: HighwaterUploadsStalled
         expr: max by (job) (highwater_remote_pending_age_seconds) > 600
         for: 5m
@@ -267,6 +275,35 @@ groups:
         annotations:
           summary: "an upload of {{ $labels.job }} to the object store has been due for {{ $value | humanizeDuration }}"
           action: "broker-cli remote check; see docs/guides/runbook.md, 'Uploads have stalled'"
+
+      - alert: HighwaterRemoteObjectsDamaged
+        # A new leader reports 0 until it has scrubbed the partition.
+        expr: max_over_time(sum by (job) (highwater_remote_damaged_objects)[15m:1m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "objects of {{ $labels.job }} in the object store are missing or damaged: {{ $value }}"
+          action: "broker-cli remote status; see docs/guides/runbook.md, 'Objects are missing or damaged'"
+
+  # These series come from `backup create --metrics-file`, or from kube-state-metrics for the chart's CronJob.
+  - name: highwater-backups
+    rules:
+      - alert: HighwaterBackupFailing
+        # No job is running, and none has succeeded since the last one started.
+        expr: highwater_backup_succeeded == 0 or (max by (namespace, cronjob) (kube_cronjob_status_last_schedule_time{cronjob=~".*highwater.*-backup"}) > max by (namespace, cronjob) (kube_cronjob_status_last_successful_time or kube_cronjob_created) unless on (namespace, cronjob) kube_cronjob_status_active > 0)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the last attempt of backup {{ $labels.backup }}{{ $labels.cronjob }} failed"
+          action: "read the job's log; see docs/guides/runbook.md, 'A backup is failing or overdue'"
+
+      - alert: HighwaterBackupOverdue
+        # For a daily backup that takes up to two hours longer than the previous one.
+        expr: time() - (highwater_backup_finished_timestamp_seconds or max by (namespace, cronjob) (kube_cronjob_status_last_successful_time{cronjob=~".*highwater.*-backup"} or kube_cronjob_created{cronjob=~".*highwater.*-backup"})) > 26 * 3600
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "backup {{ $labels.backup }}{{ $labels.cronjob }} has not completed for {{ $value | humanizeDuration }}"
+          action: "check that the job starts and ends; see docs/guides/runbook.md, 'A backup is failing or overdue'"
 
   - name: highwater-certificates
     rules:

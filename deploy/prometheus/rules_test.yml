@@ -550,6 +550,63 @@ tests:
               summary: "mirror east of highwater is not copying everything"
               action: "broker-cli mirror describe east; see docs/guides/runbook.md, 'A mirror is behind'"
 
+  - name: objects are lost, the leader changes, and they are put back
+    interval: 1m
+    input_series:
+      - {series: 'highwater_remote_damaged_objects{job="highwater",instance="n1"}', values: '0x4 2x4 0x40'}
+      - {series: 'highwater_remote_damaged_objects{job="highwater",instance="n2"}', values: '0x12 2x7 0x29'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HighwaterRemoteObjectsDamaged, exp_alerts: []}
+      - eval_time: 11m
+        alertname: HighwaterRemoteObjectsDamaged
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: critical}
+            exp_annotations:
+              summary: "objects of highwater in the object store are missing or damaged: 2"
+              action: "broker-cli remote status; see docs/guides/runbook.md, 'Objects are missing or damaged'"
+      - {eval_time: 40m, alertname: HighwaterRemoteObjectsDamaged, exp_alerts: []}
+
+  - name: one backup with a metrics file fails, and another stops running; backup_test.yml covers Kubernetes
+    interval: 1m
+    input_series:
+      - {series: 'highwater_backup_succeeded{job="node",backup="hourly"}', values: '1x9 0x10'}
+      - {series: 'highwater_backup_finished_timestamp_seconds{job="node",backup="hourly"}', values: '0x9 600x10'}
+      - {series: 'highwater_backup_succeeded{job="node",backup="nightly"}', values: '1x20'}
+      - {series: 'highwater_backup_finished_timestamp_seconds{job="node",backup="nightly"}', values: '-93000x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: HighwaterBackupFailing, exp_alerts: []}
+      - {eval_time: 9m, alertname: HighwaterBackupOverdue, exp_alerts: []}
+      - eval_time: 20m
+        alertname: HighwaterBackupFailing
+        exp_alerts:
+          - exp_labels: {job: node, backup: hourly, severity: warning}
+            exp_annotations:
+              summary: "the last attempt of backup hourly failed"
+              action: "read the job's log; see docs/guides/runbook.md, 'A backup is failing or overdue'"
+      - eval_time: 20m
+        alertname: HighwaterBackupOverdue
+        exp_alerts:
+          - exp_labels: {job: node, backup: nightly, severity: warning}
+            exp_annotations:
+              summary: "backup nightly has not completed for 1d 2h 10m 0s"
+              action: "check that the job starts and ends; see docs/guides/runbook.md, 'A backup is failing or overdue'"
+
+  - name: a copy owns the objects until a take-over
+    interval: 1m
+    input_series:
+      - {series: 'highwater_remote_not_owner{job="highwater",instance="n1"}', values: '0x4 1x9 0x5'}
+      - {series: 'highwater_remote_not_owner{job="highwater",instance="n2"}', values: '0x4 1x9 0x5'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: HighwaterRemoteNotOwned, exp_alerts: []}
+      - eval_time: 8m
+        alertname: HighwaterRemoteNotOwned
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: critical}
+            exp_annotations:
+              summary: "highwater does not own its objects in the object store, or a node uses another store"
+              action: "broker-cli remote status; see docs/guides/runbook.md, 'Another cluster owns the objects'"
+      - {eval_time: 17m, alertname: HighwaterRemoteNotOwned, exp_alerts: []}
+
   - name: one node's uploads stall
     interval: 1m
     input_series:

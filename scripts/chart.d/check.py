@@ -76,6 +76,7 @@ VALUES = {
         "serviceAccount": {"create": True, "annotations": {"example.org/role": "events"}},
         "remote": {"url": "s3://events", "region": "eu-west-1", "credentials": "machine"},
         "backup": {"url": "s3://backups", "schedule": "@daily", "credentials": "machine"},
+        "serviceMonitor": {"enabled": True},
     },
     "configured": {
         "kafka": {"enabled": False},
@@ -143,7 +144,7 @@ class Chart:
 
 def objects_fit_their_schemas(chart):
     for it in chart.objects:
-        if it["kind"] == "ServiceMonitor":  # A custom resource, for which Kubernetes has no schema.
+        if it["kind"] in ("ServiceMonitor", "PrometheusRule"):  # Custom resources, for which Kubernetes has no schema.
             continue
         for version in KUBERNETES:
             kubernetes_validate.validate(it, version, strict=True)
@@ -343,6 +344,7 @@ def secrets_of_stores_and_mirrors_reach_the_nodes(chart: Chart) -> None:
 def a_backup_is_pruned_only_after_a_successful_run(chart: Chart) -> None:
     backup = chart.values["backup"]
     assert len(chart.all("CronJob")) == bool(backup["schedule"])
+    assert len(chart.all("PrometheusRule")) == bool(backup["schedule"] and chart.values["serviceMonitor"]["enabled"])
     for job in chart.all("CronJob"):
         template = job["spec"]["jobTemplate"]["spec"]["template"]
         assert not chart.nodes["selector"]["matchLabels"].items() <= template["metadata"]["labels"].items()
@@ -460,14 +462,45 @@ def write_environments(source: helm.Chart, first_port: int, work: Path) -> None:
             (work / f"{label}-{pod + 1}.env").write_text("".join(lines))
 
 
-def write_backup_job(source: helm.Chart, first_port: int, work: Path) -> None:
-    """Writes the commands of the backup job as a script, after checking that incomplete values are rejected."""
+def pod_script(pod: dict[str, Any], first_port: int, work: Path) -> str:
+    """Returns a script that runs a pod's containers in order. Each Secret is a folder in `secrets`."""
+    secrets = work / "secrets"
+    volumes = {it["name"]: secrets / it["secret"]["secretName"] for it in pod.get("volumes", [])}
+    lines = ["set -e"]
+    for container in pod.get("initContainers", []) + pod["containers"]:
+        words = []
+        for source in container.get("envFrom", []):
+            words += [f'{key.name}="$(cat {key})"' for key in (secrets / source["secretRef"]["name"]).iterdir()]
+        for variable in container["env"]:
+            if "value" in variable:
+                words.append(shlex.quote(f"{variable['name']}={variable['value']}"))
+            else:
+                reference = variable["valueFrom"]["secretKeyRef"]
+                words.append(f'{variable["name"]}="$(cat {secrets / reference["name"] / reference["key"]})"')
+        line = " ".join(['env -i PATH="$PATH"', f"HOME={work}", *words, shlex.join(container["command"] + container["args"])])
+        for mount in container.get("volumeMounts", []):
+            line = line.replace(mount["mountPath"] + "/", f"{volumes[mount['name']]}/")
+        lines.append(line.replace("highwater.events.svc:7420", f"127.0.0.1:{first_port}"))
+    return "\n".join(lines) + "\n"
+
+
+def write_backup_jobs(source: helm.Chart, first_port: int, work: Path) -> None:
+    """Writes the backup's CronJob, and the guide's commands, as scripts named backup-*, and its alert rules."""
     assert "backup.url" in render_error(source, {"backup": {"schedule": "@daily"}})
     assert "remote.secret" in render_error(source, {"remote": {"url": "s3://events"}})
-    chart = Chart(source, {"backup": STORE | {"schedule": "@daily", "keepLast": 1}})
+    (work / "secrets/s3").mkdir(parents=True)
+    for key, value in {"AWS_ACCESS_KEY_ID": "highwater", "AWS_SECRET_ACCESS_KEY": "highwater-test"}.items():
+        (work / "secrets/s3" / key).write_text(value)
+    backup = STORE | {"endpoint": f"https://127.0.0.1:{first_port + 6}", "schedule": "@daily", "keepLast": 1, "apiKeySecret": "highwater-backup"}
+    chart = Chart(source, {"backup": backup, "serviceMonitor": {"enabled": True}})
+    (work / "rules.yml").write_text(yaml.safe_dump(chart.one("PrometheusRule", "highwater-backup")["spec"]))
     pod = chart.one("CronJob", "highwater-backup")["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-    script = " && ".join(shlex.join(it["command"] + it["args"]) for it in pod["initContainers"] + pod["containers"])
-    (work / "backup-job").write_text(script.replace("highwater.events.svc:7420", f"127.0.0.1:{first_port}"))
+    (work / "backup-job").write_text(pod_script(pod, first_port, work))
+    for command in (["list"], ["restore", "--into-empty"]):
+        job = Chart(source, {"backup": backup | {"command": command}}).one("Job", "highwater-backup-command")
+        for version in KUBERNETES:
+            kubernetes_validate.validate(job, version, strict=True)
+        (work / f"backup-{command[0]}").write_text(pod_script(job["spec"]["template"]["spec"], first_port, work))
 
 
 def on_this_machine(value, pod, first_port):
@@ -503,7 +536,7 @@ def main(folder, first_port, work):
         check_reused_values(source, Path(folder), Path(work))
         check_upgrades(Path(folder), Path(work))
         write_environments(source, int(first_port), Path(work))
-        write_backup_job(source, int(first_port), Path(work))
+        write_backup_jobs(source, int(first_port), Path(work))
         job = Chart(source, {"upgradeCheck": {"timeout": "10s"}}).one("Job", "highwater-upgrade-check")
         (check,) = job["spec"]["template"]["spec"]["containers"]
         arguments = [it.replace("highwater.events.svc:7420", f"127.0.0.1:{first_port}") for it in check["command"] + check["args"]]

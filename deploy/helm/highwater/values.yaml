@@ -99,11 +99,19 @@ backup:
   caSecret: ""
   # Names or prefixes ("orders*"). Empty: all topics.
   topics: []
-  # If either is set, `backup prune` follows each successful run.
+  # If either is set, `backup prune` follows each successful run. It keeps each cluster's last full run.
   keepLast: 0
   keepWithin: ""           # 30d
-  # With `auth on`: a Secret whose key `api-key` is the API key of a user who may read everything.
+  # With `auth on`: a Secret whose key `api-key` is the API key of a user with the permissions in
+  # docs/guides/backups.md.
   apiKeySecret: ""
+  # Lets the job succeed although permissions may have hidden something from its run.
+  allowPartial: false
+  # With `serviceMonitor`: alert if no job has succeeded for this long. Raise it if the schedule is not daily.
+  overdueHours: 26
+  # Only for `helm template`: a Job that runs one `broker-cli backup` command, such as [restore, --into-empty].
+  # See "Restore a backup" in docs/guides/kubernetes.md.
+  command: []
   # A Secret with ca.crt, and with tls.crt and tls.key if client certificates are required. Empty: tls.secret.
   tlsSecret: ""
   # Empty: requests for 250m of CPU and 256Mi of memory.
@@ -153,10 +161,11 @@ serviceAccount:
 # `auto` leaves one to the platform, as OpenShift requires.
 podSecurityContext: {}
 
-# A ServiceMonitor for the Prometheus Operator.
+# A ServiceMonitor for the Prometheus Operator. With `backup.schedule`, also a PrometheusRule that alerts
+# on a failing or overdue backup; it needs kube-state-metrics.
 serviceMonitor:
   enabled: false
-  # The labels that your Prometheus selects monitors by.
+  # The labels that your Prometheus selects monitors and rules by.
   labels: {}
   # Empty: the default of your Prometheus.
   interval: ""

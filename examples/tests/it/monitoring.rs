@@ -12,6 +12,16 @@ use crate::architecture::{File, assert_no_problems, files};
 /// Series that Prometheus itself provides.
 const BUILT_IN_SERIES: [&str; 2] = ["up", "ALERTS"];
 
+/// Series from `backup create --metrics-file` and kube-state-metrics, which no broker serves.
+const BACKUP_SERIES: [&str; 6] = [
+    "highwater_backup_finished_timestamp_seconds",
+    "highwater_backup_succeeded",
+    "kube_cronjob_created",
+    "kube_cronjob_status_active",
+    "kube_cronjob_status_last_schedule_time",
+    "kube_cronjob_status_last_successful_time",
+];
+
 /// PromQL keywords that could be mistaken for series names.
 const KEYWORDS: [&str; 5] = ["and", "or", "unless", "offset", "bool"];
 
@@ -101,6 +111,7 @@ fn page(path: &str) -> String {
 /// the metrics served.
 fn documented() -> BTreeSet<String> {
     let mut known: BTreeSet<String> = BUILT_IN_SERIES.map(ToOwned::to_owned).into();
+    known.extend(BACKUP_SERIES.map(ToOwned::to_owned));
     for row in page("docs/reference/metrics.md").lines().filter_map(|line| line.strip_prefix("| `"))
     {
         let name = row.split(['`', '{']).next().unwrap_or_default();

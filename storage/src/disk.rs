@@ -8,6 +8,7 @@ mod journaled;
 mod real;
 mod sim;
 mod unsynced;
+mod witness;
 
 use std::any::Any;
 use std::io;
@@ -17,16 +18,20 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
+use crate::error::{IoContext, StorageError};
+
 #[doc(hidden)]
 pub use journaled::Replayed;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use journaled::fuzzing::append_journal;
+pub(crate) use journaled::{FileAppends, replay_file};
 pub use journaled::{JournaledDisk, Unsynced};
 pub use real::RealDisk;
 #[doc(hidden)]
 pub use sim::CallFault;
 pub use sim::{SimDisk, SimOp};
 pub use unsynced::UnsyncedDisk;
+pub(crate) use witness::Witness;
 
 /// A file system. Paths are absolute or relative to the working directory.
 pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
@@ -202,6 +207,18 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     #[deprecated(note = "use Disk::sync_tree")]
     fn sync_file_system(&self) -> io::Result<()> {
         self.sync()
+    }
+}
+
+/// Opens a file without mapping it, and creates it if it is missing.
+pub(crate) fn open_or_create(
+    disk: &dyn Disk,
+    path: &Path,
+) -> Result<Arc<dyn DiskFile>, StorageError> {
+    if disk.try_exists(path).io_context("look up", path)? {
+        disk.open(path, 0).io_context("open", path)
+    } else {
+        disk.create(path, 0).io_context("create", path)
     }
 }
 

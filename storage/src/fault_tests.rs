@@ -1,8 +1,12 @@
 //! Fails each I/O call of a node's storage in turn, with each error, and checks that a restart
-//! finds everything that was acknowledged.
+//! finds everything that was acknowledged, and takes no journal for a lost one.
+
+mod moved_files;
+mod witnesses;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::disk::CallFault;
 use crate::error::IoContext;
@@ -54,13 +58,30 @@ struct Node {
     logs: Vec<(Log, Compacted)>,
 }
 
+/// Returns whether a start would take the append journal for lost.
+fn has_lost_appends(sim: &SimDisk) -> Outcome<bool> {
+    Ok(JournaledDisk::replay(&sim.fork(0), ROOT.as_ref())?.missing_half.is_some())
+}
+
 impl Node {
     fn start(sim: &SimDisk) -> Outcome<Self> {
+        let mut node = Self::start_released(sim)?;
+        node.appends.keep_witness()?;
+        node.hard_states.keep_witness(sim)?;
+        Ok(node)
+    }
+
+    /// Starts like a release that keeps no witnesses.
+    fn start_released(sim: &SimDisk) -> Outcome<Self> {
         let root = Path::new(ROOT);
         DiskReserve::open(Arc::new(sim.clone()), root, 4096)?;
         let appends = JournaledDisk::open_with(Arc::new(sim.clone()), root, HALF_BYTES)?;
         let disk: Arc<dyn Disk> = Arc::new(appends.clone());
-        let (hard_states, _) = HardStateJournal::open(Arc::clone(&disk), root)?;
+        let stored = StoredHardStates::read(sim, root)?;
+        if stored.is_stale() {
+            return Err(StorageError::corrupt(root, 0, "the hard-state journal looks lost"));
+        }
+        let hard_states = stored.open(&*disk)?;
         let mut logs = Vec::new();
         for dir in (0..LOGS).map(dir) {
             let (mut log, _) = Log::open(Arc::clone(&disk), &dir, options(), 0)?;
@@ -84,6 +105,11 @@ impl Node {
             acknowledged.entries += 1;
         }
         Ok(())
+    }
+
+    /// Runs one iteration of the journal's background thread.
+    fn poll(&self) -> Outcome {
+        self.appends.checkpoint_full_half(Duration::ZERO).io_context("checkpoint", Path::new(ROOT))
     }
 
     fn vote(&mut self, acknowledged: &mut Acknowledged) -> Outcome {
@@ -155,11 +181,20 @@ fn fail_each_call(
     scenario: impl Fn(&SimDisk, CallFault, &mut Acknowledged) -> (Outcome, Option<String>),
     resume: impl Fn(&SimDisk) -> Outcome,
 ) {
+    fail_calls(1, scenario, resume);
+}
+
+/// Like [`fail_each_call`], but tries only one in `step` of all faults.
+fn fail_calls(
+    step: usize,
+    scenario: impl Fn(&SimDisk, CallFault, &mut Acknowledged) -> (Outcome, Option<String>),
+    resume: impl Fn(&SimDisk) -> Outcome,
+) {
     let (killed, before) = killed_node();
     let mut problems = Vec::new();
     let mut seed = 0;
     for loses_power in [false, true] {
-        for fault in (0..).flat_map(CallFault::all_at) {
+        for fault in (0..).flat_map(CallFault::all_at).step_by(step) {
             seed += 1;
             let (sim, mut acknowledged) = (killed.fork(seed), before);
             // Cover both ways of syncing a checkpoint's files.
@@ -180,6 +215,9 @@ fn fail_each_call(
                 report(format!("the fault was reported as: {error}"));
             }
             for sim in [sim.fork(seed), after_power_loss(&sim, seed)] {
+                if matches!(has_lost_appends(&sim), Ok(true)) {
+                    report("the append journal looks lost".into());
+                }
                 let loss = resume(&sim).and_then(|()| Node::start(&sim)?.find_loss(acknowledged));
                 if let Some(loss) = loss.unwrap_or_else(|error| Some(error.to_string())) {
                     report(loss);
@@ -209,7 +247,9 @@ fn no_failed_call_of_an_append_or_a_checkpoint_loses_anything() {
     let scenario = |sim: &SimDisk, fault, acknowledged: &mut Acknowledged| {
         let mut node = Node::start(sim).unwrap();
         sim.fail_during(fault, || {
-            node.append(4, acknowledged)?;
+            node.append(2, acknowledged)?;
+            node.poll()?;
+            node.append(2, acknowledged)?;
             node.appends.checkpoint_all().io_context("checkpoint", Path::new(ROOT))
         })
     };
@@ -223,7 +263,10 @@ fn no_failed_call_of_a_hard_state_compaction_loses_anything() {
         // After a failed write, the next one switches files.
         sim.fail_next(SimOp::Write, std::io::ErrorKind::Other);
         node.vote(acknowledged).unwrap_err();
-        sim.fail_during(fault, || node.vote(acknowledged))
+        let outcome = sim.fail_during(fault, || node.vote(acknowledged));
+        // The background thread syncs the journal even after a failed write.
+        let _ = node.hard_states.sync_point().sync();
+        outcome
     };
     fail_each_call(scenario, |_| Ok(()));
 }

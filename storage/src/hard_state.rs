@@ -5,19 +5,22 @@
 //! preallocated, so a full disk cannot block an election. The journal also records how far each
 //! replica's log was durable.
 
+mod stored;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
-
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, Witness};
 use crate::error::{IoContext, StorageError};
 use crate::log::DurablePosition;
+pub use stored::{LogMark, StoredHardStates};
 
 const FILE_NAMES: [&str; 2] = ["hard-state-a.journal", "hard-state-b.journal"];
+/// The name must not match `hard-state*` or `*.journal`, or it would be copied with the journal.
+const WITNESS_NAME: &str = "witness-hard-state";
 /// The file magic. Its last byte is the format version.
 const MAGIC: [u8; 8] = *b"HWHARD\0\x01";
 const VERSION: u8 = MAGIC[7];
@@ -37,8 +40,14 @@ const FILE_BYTES_MIN: u64 = 1 << 20;
 /// A Raft group's [`DurablePosition`] is stored as a pseudo-state under its ID with this bit set,
 /// so that older releases preserve the record.
 const DURABLE_POSITION_BIT: u64 = 1 << 62;
+/// While a log awaits appends, its real position is stored under its ID with these bits set, and
+/// its real commit index as that pseudo-state's vote.
+const UNMARKED_BITS: u64 = DURABLE_POSITION_BIT | 1 << 61;
 /// A new live file is allocated at least this multiple of its snapshot's size.
 const CAPACITY_FACTOR: u64 = 4;
+
+/// The generation and the sequence of a durable record.
+type HardStateWitness = Witness<2>;
 
 /// The state that Raft requires a replica to persist.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
@@ -70,7 +79,7 @@ pub struct SavedState {
 }
 
 impl SavedState {
-    /// Whether [`HardStateJournal::mark_incomplete`] has marked the replica.
+    /// Whether a [`LogMark`] keeps the replica from being opened.
     #[doc(hidden)]
     pub fn is_incomplete(&self) -> bool {
         self.promised == Some(DurablePosition::UNKNOWN)
@@ -102,6 +111,7 @@ pub struct HardStateJournal {
     /// A write or a compaction failed, so replay might not reach a record that is appended to the
     /// live file. The next write must switch files.
     must_compact: bool,
+    witness: Option<Arc<HardStateWitness>>,
 }
 
 /// A handle for syncing all states written before it was taken.
@@ -110,6 +120,8 @@ pub struct JournalSyncPoint {
     file: Arc<dyn DiskFile>,
     sequence: u64,
     durable_sequence: Arc<AtomicU64>,
+    generation: u64,
+    witness: Option<Arc<HardStateWitness>>,
 }
 
 impl JournalSyncPoint {
@@ -119,8 +131,11 @@ impl JournalSyncPoint {
         if self.durable_sequence.load(Ordering::Acquire) >= self.sequence {
             return Ok(());
         }
-        self.file.sync()?;
+        self.file.sync().inspect_err(|_| self.witness.iter().for_each(|it| it.freeze()))?;
         self.durable_sequence.fetch_max(self.sequence, Ordering::AcqRel);
+        if let Some(witness) = &self.witness {
+            witness.advance([self.generation, self.sequence]);
+        }
         Ok(())
     }
 }
@@ -149,87 +164,20 @@ impl HardStateJournal {
         disk: Arc<dyn Disk>,
         dir: &Path,
     ) -> Result<(Self, BTreeMap<u64, HardState>), StorageError> {
-        let mut journal = Self::load(&*disk, dir)?;
-        journal.switch_files_at_start()?;
-        let states = journal.groups().map(|group| (group, journal.states[&group])).collect();
+        let journal = StoredHardStates::read(&*disk, dir)?.open(&*disk)?;
+        let states = groups(&journal.states).map(|group| (group, journal.states[&group])).collect();
         Ok((journal, states))
     }
 
-    /// Returns whether `dir` holds a journal whose creation was completed, or `Corrupt` if one of
-    /// its files was cut short. Changes nothing.
+    /// Records every sync in the journal's witness from now on, so that
+    /// [`StoredHardStates::is_stale`] detects an older copy.
     #[doc(hidden)]
-    pub fn is_created(disk: &dyn Disk, dir: &Path) -> Result<bool, StorageError> {
-        let generations = read_generations(disk, dir)?;
-        for (name, _) in FILE_NAMES.into_iter().zip(generations).filter(|(_, it)| *it > 0) {
-            let path = dir.join(name);
-            // This length is durable before the header is written.
-            if disk.open(&path, 0).io_context("open", &path)?.len() < FILE_BYTES_MIN {
-                return Err(StorageError::corrupt(&path, 0, "the file is truncated"));
-            }
-        }
-        Ok(!is_new(generations))
-    }
-
-    /// Durably records that the logs of some Raft groups may lack entries that were durable. No
-    /// such log can be opened again. `select` is given the known groups, and may return others too.
-    ///
-    /// The journal must not be open. If it does not exist, it is created and marked in one atomic
-    /// step.
-    #[doc(hidden)]
-    pub fn mark_incomplete(
-        disk: &dyn Disk,
-        dir: &Path,
-        select: impl FnOnce(Vec<u64>) -> Result<Vec<u64>, StorageError>,
-    ) -> Result<(), StorageError> {
-        let mut journal = Self::load(disk, dir)?;
-        let DurablePosition { sequence, index } = DurablePosition::UNKNOWN;
-        for group in select(journal.groups().collect())? {
-            // The first release ignores durable positions, but not the commit index.
-            journal.states.entry(group).or_default().commit = index;
-            let position = HardState { term: sequence, vote: 0, commit: index };
-            journal.states.insert(group | DURABLE_POSITION_BIT, position);
-        }
-        journal.switch_files_at_start()
-    }
-
-    /// Reads the journal. Creates its files only if it is new.
-    fn load(disk: &dyn Disk, dir: &Path) -> Result<Self, StorageError> {
-        let generations = read_generations(disk, dir)?;
-        let live = usize::from(generations[1] >= generations[0]);
-        if !is_new(generations) && generations[1 - live] == 0 {
-            // Creation writes both files, so a blank file must have been wiped afterwards.
-            let path = dir.join(FILE_NAMES[1 - live]);
-            return Err(StorageError::corrupt(&path, 0, "the file or its header is missing"));
-        }
-        let [a, b] = FILE_NAMES.map(|name| {
-            let path = dir.join(name);
-            let file = if disk.try_exists(&path).io_context("look up", &path)? {
-                disk.open(&path, 0).io_context("open", &path)?
-            } else {
-                disk.create(&path, 0).io_context("create", &path)?
-            };
-            file.allocate(FILE_BYTES_MIN).io_context("allocate space in", &path)?;
-            Ok::<_, StorageError>(file)
-        });
-        let files = [a?, b?];
-        disk.sync_dir(dir).io_context("sync directory", dir)?;
-        let (file, generation) = (&*files[live], generations[live]);
-        let newest = if is_new(generations) {
-            ReplayResult::default()
-        } else {
-            load(file, &dir.join(FILE_NAMES[live]), generation, file.len())?
-        };
-        Ok(Self {
-            dir: dir.to_path_buf(),
-            files,
-            live,
-            generation,
-            sequence: newest.sequence,
-            durable_sequence: Arc::new(AtomicU64::new(0)),
-            position: 0,
-            states: newest.states,
-            must_compact: true,
-        })
+    pub fn keep_witness(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
+        assert!(!self.must_compact, "the generation may not be durable");
+        let progress = [self.generation, self.durable_sequence.load(Ordering::Acquire)];
+        let witness = HardStateWitness::begin(disk, &self.dir.join(WITNESS_NAME), progress)?;
+        self.witness = Some(Arc::new(witness));
+        Ok(())
     }
 
     /// Invalidates anything after the tail that was read, and makes records that were only in the
@@ -253,10 +201,6 @@ impl HardStateJournal {
         self.files.iter().enumerate().try_for_each(|(at, file)| {
             file.reallocate(0..file.len()).io_context("allocate space in", &self.path(at))
         })
-    }
-
-    fn groups(&self) -> impl Iterator<Item = u64> {
-        self.states.keys().copied().filter(|key| key & DURABLE_POSITION_BIT == 0)
     }
 
     /// Records new states in one write; not yet durable. After an error nothing was recorded, and
@@ -301,8 +245,9 @@ impl HardStateJournal {
 
     /// Removes a Raft group; not yet durable.
     pub fn remove(&mut self, group: u64) -> Result<(), StorageError> {
-        let tombstones =
-            [group, group | DURABLE_POSITION_BIT].map(|key| (key, HardState::default()));
+        let unmarked = Some(group | UNMARKED_BITS).filter(|key| self.states.contains_key(key));
+        let keys = [group, group | DURABLE_POSITION_BIT].into_iter().chain(unmarked);
+        let tombstones: Vec<_> = keys.map(|key| (key, HardState::default())).collect();
         if tombstones.iter().all(|(key, _)| !self.states.contains_key(key)) {
             return Ok(());
         }
@@ -320,10 +265,7 @@ impl HardStateJournal {
 
     /// Returns a Raft group's latest hard state and log position, durable or not.
     pub fn saved(&self, group: u64) -> SavedState {
-        let promised = self.get(group | DURABLE_POSITION_BIT);
-        let promised =
-            promised.map(|stored| DurablePosition { sequence: stored.term, index: stored.commit });
-        SavedState { state: self.get(group), promised }
+        saved(&self.states, group)
     }
 
     /// Returns a handle for syncing all states written so far.
@@ -332,6 +274,9 @@ impl HardStateJournal {
             file: Arc::clone(&self.files[self.live]),
             sequence: self.sequence,
             durable_sequence: Arc::clone(&self.durable_sequence),
+            generation: self.generation,
+            // A failed compaction leaves numbers that the live file does not have.
+            witness: self.witness.clone().filter(|_| !self.must_compact),
         }
     }
 
@@ -403,6 +348,9 @@ impl HardStateJournal {
         self.position = position;
         self.must_compact = false;
         self.durable_sequence.fetch_max(sequence, Ordering::AcqRel);
+        if let Some(witness) = &self.witness {
+            witness.advance([generation, sequence]);
+        }
         Ok(())
     }
 
@@ -427,21 +375,15 @@ fn encode_header(generation: u64) -> [u8; 24] {
     bytes
 }
 
-/// Whether files of these generations are new, or their creation was interrupted.
-fn is_new(generations: [u64; 2]) -> bool {
-    matches!(generations, [0, 0] | [1, 0] | [1, 2])
+fn groups(states: &BTreeMap<u64, HardState>) -> impl Iterator<Item = u64> {
+    states.keys().copied().filter(|key| key & DURABLE_POSITION_BIT == 0)
 }
 
-/// Reads the generations of both files; 0 for a missing one.
-fn read_generations(disk: &dyn Disk, dir: &Path) -> Result<[u64; 2], StorageError> {
-    let mut generations = [0; 2];
-    for (name, generation) in FILE_NAMES.into_iter().zip(&mut generations) {
-        let path = dir.join(name);
-        if disk.try_exists(&path).io_context("look up", &path)? {
-            *generation = read_generation(&*disk.open(&path, 0).io_context("open", &path)?, &path)?;
-        }
-    }
-    Ok(generations)
+fn saved(states: &BTreeMap<u64, HardState>, group: u64) -> SavedState {
+    let promised = states.get(&(group | DURABLE_POSITION_BIT));
+    let promised =
+        promised.map(|stored| DurablePosition { sequence: stored.term, index: stored.commit });
+    SavedState { state: states.get(&group).copied(), promised }
 }
 
 /// Reads a file's generation, or 0 if its header was never written. The header fits in one sector
@@ -544,7 +486,7 @@ fn decode_record(bytes: &[u8], generation: u64) -> Option<Record> {
 }
 
 /// The result of replaying a file.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct ReplayResult {
     sequence: u64,
     states: BTreeMap<u64, HardState>,
@@ -558,7 +500,11 @@ fn load(
     len: u64,
 ) -> Result<ReplayResult, StorageError> {
     let len = usize::try_from(len).map_err(|_| StorageError::corrupt(path, 0, "too large"))?;
-    let bytes: Bytes = file.read(0, len).io_context("read", path)?;
+    let mut bytes = file.read(0, len).io_context("read", path)?;
+    if file.len() < FILE_BYTES_MIN {
+        // Opening extends a short file with zeroes, which may complete its last record.
+        bytes = [&bytes[..], &[0; STATE_BYTES]].concat().into();
+    }
     let mut at = 24;
     // The snapshot was synced before the header was written, so it cannot be torn.
     let snapshot = decode_record(&bytes[at..], generation)

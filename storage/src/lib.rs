@@ -18,6 +18,7 @@ mod log;
 mod mapping;
 mod reserve;
 mod small_file;
+mod unreplayed;
 
 #[expect(deprecated, reason = "the first release's names stay exported")]
 pub use disk::Lease;
@@ -26,6 +27,8 @@ pub use disk::{
 };
 pub use error::StorageError;
 pub use hard_state::{HardState, HardStateJournal, JournalSyncPoint, ReplicaProgress, SavedState};
+#[doc(hidden)]
+pub use hard_state::{LogMark, StoredHardStates};
 pub use identity::{DirLock, Identity};
 pub use log::{
     Compacted, CompactedManifest, CompactedReader, CompactedReceiver, CompactedSegment,
@@ -37,6 +40,8 @@ pub use log::{
 pub use mapping::exit_on_read_fault;
 pub use reserve::DiskReserve;
 pub use small_file::{LatestVersion, StagedFile, StagedVersion, read_small_file, write_small_file};
+#[doc(hidden)]
+pub use unreplayed::UnreplayedAppends;
 
 /// Former name of [`SyncedTree`].
 #[deprecated(note = "renamed to SyncedTree")]

@@ -11,6 +11,7 @@ mod frame;
 pub(crate) mod fuzzing;
 mod index;
 mod invariants;
+pub(crate) mod missing;
 mod open_sealed;
 mod options;
 mod prefix;

@@ -20,6 +20,7 @@ mod file;
 pub(crate) mod fuzzing;
 mod journal;
 mod load;
+mod progress;
 mod record;
 mod replay;
 mod tail;
@@ -45,6 +46,7 @@ use journal::{Append, Journal};
 use load::Load;
 use record::STEP_BYTES;
 pub use replay::Replayed;
+pub(crate) use replay::{FileAppends, replay_file};
 use write_behind::WriteBehind;
 
 const FILE_NAMES: [&str; 2] = ["appends-a.journal", "appends-b.journal"];
@@ -130,6 +132,13 @@ impl JournaledDisk {
         Ok(Self { inner, root: root.to_path_buf(), shared: Arc::new(shared) })
     }
 
+    /// Records the journal's progress in its witness from now on, so that [`Self::replay`] detects
+    /// a stale or truncated journal.
+    #[doc(hidden)]
+    pub fn keep_witness(&self) -> Result<(), StorageError> {
+        self.shared.journal.keep_witness(&*self.inner, &self.root)
+    }
+
     /// Waits up to `timeout` for background work, and does it: moves journaled appends to the disk,
     /// and checkpoints a full half so that appending threads do not have to. Call it in a loop.
     ///
@@ -138,6 +147,7 @@ impl JournaledDisk {
     pub fn checkpoint_full_half(&self, timeout: Duration) -> io::Result<()> {
         let Shared { journal, write_behind, failure, .. } = &*self.shared;
         failure.check()?;
+        journal.update_witness();
         if !journal.wait_for_work(timeout) && write_behind.was_quiet() {
             // Under little load, the next checkpoint may be hours away.
             self.stop_buffering(&write_behind.next_sweep())?;
@@ -148,6 +158,7 @@ impl JournaledDisk {
                 self.stop_buffering(step)?;
                 step.iter().for_each(|it| it.file.start_sync(0, 0));
                 done += step.len();
+                journal.update_witness();
                 journal.pause_checkpoint(done, files.len(), CHECKPOINT_PAUSE.min(timeout));
             }
             self.sync_flushed(files)

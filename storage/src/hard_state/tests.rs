@@ -225,10 +225,11 @@ fn journal_that_replaces_a_lost_one_never_exists_without_its_marks() {
     let dir = Path::new("node");
     for seed in 0..60 {
         let (sim, disk) = sim(seed);
-        let mark = || HardStateJournal::mark_incomplete(&*disk, dir, |_| Ok(vec![1]));
+        let read = || StoredHardStates::read(&*disk, dir);
+        let mark = || read()?.mark(&*disk, [1], LogMark::Incomplete);
         sim.halt_during(u32::try_from(seed / 2).unwrap(), || drop(mark()));
         sim.crash();
-        if !HardStateJournal::is_created(&*disk, dir).unwrap() {
+        if !read().unwrap().is_created().unwrap() {
             mark().unwrap();
         }
         assert!(open(&disk).0.saved(1).is_incomplete(), "seed {seed}");

@@ -118,6 +118,15 @@ pub(super) fn peek_end(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageE
     }
 }
 
+/// Returns the sequence and first index of each segment that is not superseded, in order.
+pub(super) fn visible_segments(
+    disk: &dyn Disk,
+    dir: &Path,
+) -> Result<Vec<(u64, u64)>, StorageError> {
+    let candidates = find_segments(disk, dir)?.candidates;
+    Ok(candidates.iter().map(|it| (it.sequence, it.first_index)).collect())
+}
+
 /// A segment file that may be part of the log.
 struct Candidate {
     path: PathBuf,

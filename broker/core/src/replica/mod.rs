@@ -64,10 +64,12 @@ pub use engine::{
 #[cfg(any(test, feature = "test-util"))]
 pub use envelope::EntryKind;
 pub use epochs::EpochEnd;
+pub(crate) use files::directories::unless_corrupt;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};
 pub use partition_reader::Stored;
+pub(crate) use recovery::Continuation;
 pub use remote_reads::{Download, read_object};
 pub(crate) use remote_reads::{Downloader, DownloaderConfig};
 pub use runtime::deferral::{process_deferred_inputs, with_deferred_inputs};

@@ -1,5 +1,5 @@
-//! Nodes that start without their journals, with an unreadable replica, or on an old copy of their
-//! directory. None of them serves a log as if it were complete.
+//! Nodes that start without their journals, with an unreadable or moved replica, or on an old copy
+//! of their files. None of them serves a log as if it were complete.
 
 use std::path::Path;
 use std::process::Command;
@@ -122,6 +122,30 @@ async fn single_node_waits_for_a_recovery_and_loses_nothing_if_its_journal_retur
     healthy(&client).await;
     publish(&client).await;
     assert_eq!(events(&client).await, 2 * EVENTS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn single_node_loses_nothing_to_a_moved_replica_and_notices_an_old_journal() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, client) = single_node(dir.path()).await;
+    node.kill();
+    for name in APPENDS {
+        std::fs::copy(node.data_dir.join(name), dir.path().join(name)).unwrap();
+    }
+    let (replica, away) = (partition_dir(&node), dir.path().join("away"));
+    std::fs::rename(&replica, &away).unwrap();
+    node.run();
+    until_status_contains(&node, "is gone").await;
+    node.kill();
+    std::fs::rename(&away, &replica).unwrap();
+    node.run();
+    healthy(&client).await;
+    assert_eq!(events(&client).await, EVENTS);
+
+    node.kill();
+    move_files(&APPENDS, dir.path(), &node.data_dir);
+    node.run();
+    until_status_contains(&node, "an old copy").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

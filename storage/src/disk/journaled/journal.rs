@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,10 +13,11 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::failure::Failure;
 use super::file::TrackedFile;
+use super::progress::{AppendsWitness, Progress, WITNESS_NAME};
 use super::record::{self, FIRST_RECORD, HalfId, Piece, STEP_BYTES};
 use super::{FILE_NAMES, paths_below};
 use crate::disk::group_commit::GroupCommit;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, open_or_create};
 use crate::error::{IoContext, StorageError};
 
 /// Bytes to journal for a file.
@@ -63,6 +64,8 @@ pub(super) struct Journal {
     /// Concurrent appends share a record. Replay relies on at most one record being unsynced.
     group: GroupCommit<RecordPart, bool>,
     failure: Arc<Failure>,
+    /// Updated by the background thread, and whenever a half grows or starts a generation.
+    witness: OnceLock<AppendsWitness>,
 }
 
 /// The two halves, and which of them is live (receives new records).
@@ -87,6 +90,14 @@ impl State {
         !self.is_checkpointing && !self.halves[1 - self.live].is_empty()
     }
 
+    fn progress(&self) -> [u64; 8] {
+        Progress::to_words(self.halves.each_ref().map(|half| Progress {
+            id: half.id,
+            position: half.position,
+            len: half.durable_len,
+        }))
+    }
+
     /// Makes the other half live. It must have been checkpointed.
     fn switch_halves(&mut self) {
         let (live, next) = (&self.halves[self.live], &self.halves[1 - self.live]);
@@ -103,6 +114,8 @@ struct Half {
     /// Sequence number and position of the next record.
     sequence: u64,
     position: u64,
+    /// A length of the file that a power loss cannot undo.
+    durable_len: u64,
 }
 
 impl Half {
@@ -110,7 +123,7 @@ impl Half {
     fn begin(file: Arc<dyn DiskFile>, generation: u64) -> io::Result<Self> {
         let id = HalfId::new(generation);
         record::begin(&*file, id)?;
-        Ok(Self { file, id, sequence: 0, position: FIRST_RECORD as u64 })
+        Ok(Self { durable_len: file.len(), file, id, sequence: 0, position: FIRST_RECORD as u64 })
     }
 
     fn is_empty(&self) -> bool {
@@ -129,11 +142,7 @@ impl Journal {
     ) -> Result<Self, StorageError> {
         let begin = |name: &str, generation: u64| {
             let path = root.join(name);
-            let file = if disk.try_exists(&path).io_context("look up", &path)? {
-                disk.open(&path, 0).io_context("open", &path)?
-            } else {
-                disk.create(&path, 0).io_context("create", &path)?
-            };
+            let file = open_or_create(disk, &path)?;
             Half::begin(file, generation).io_context("write", &path)
         };
         let [a, b] = FILE_NAMES;
@@ -152,7 +161,27 @@ impl Journal {
             files: Mutex::default(),
             group: GroupCommit::default(),
             failure,
+            witness: OnceLock::new(),
         })
+    }
+
+    pub(super) fn keep_witness(&self, disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
+        let progress = self.state.lock().progress();
+        let witness = AppendsWitness::begin(disk, &root.join(WITNESS_NAME), progress)?;
+        assert!(self.witness.set(witness).is_ok(), "two writers could move the witness back");
+        Ok(())
+    }
+
+    /// Updates the witness without delaying appends.
+    pub(super) fn update_witness(&self) {
+        let progress = self.state.lock().progress();
+        self.advance_witness(progress);
+    }
+
+    fn advance_witness(&self, progress: [u64; 8]) {
+        if let Some(witness) = self.witness.get() {
+            witness.advance(progress);
+        }
     }
 
     /// Makes `appends` durable. Returns false if they do not fit or cannot be written.
@@ -219,6 +248,11 @@ impl Journal {
         self.failure.record(half.file.sync())?;
         half.position = end;
         half.sequence += 1;
+        if end > half.durable_len {
+            // Once per step: a cut at the previous length must not pass for a power loss.
+            half.durable_len = half.file.len();
+            self.advance_witness(state.progress());
+        }
         Ok(true)
     }
 
@@ -290,6 +324,7 @@ impl Journal {
         state.is_checkpointing = false;
         self.changed.notify_all();
         state.halves[other] = new_half?;
+        self.advance_witness(state.progress());
         Ok(())
     }
 
@@ -319,6 +354,7 @@ impl Journal {
         for (half, files) in state.halves.iter().zip(&*self.files.lock()) {
             assert_eq!(half.is_empty(), half.sequence == 0);
             assert!(half.is_empty() || half.position <= self.half_bytes);
+            assert!((half.position..=half.file.len()).contains(&half.durable_len));
             assert!(half.is_empty() || !files.is_empty(), "a half has records but no files");
         }
     }

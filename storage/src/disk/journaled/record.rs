@@ -72,13 +72,33 @@ pub(super) struct Piece<'a> {
 pub(super) struct Contents {
     /// 0 if the half has no header.
     pub(super) generation: u64,
-    /// The file was cut short, so that records may be missing.
-    pub(super) is_truncated: bool,
+    pub(super) salt: u64,
+    /// The end of the last valid record.
+    pub(super) position: u64,
+    /// The file ends before it shows that no record follows.
+    pub(super) may_have_continued: bool,
     bytes: Bytes,
     records: Vec<Record>,
 }
 
 impl Contents {
+    /// Returns the length of the file.
+    pub(super) fn len(&self) -> u64 {
+        self.bytes.len() as u64
+    }
+
+    /// Returns whether records may be cut off at a length that the journal never gives a half. A
+    /// power loss can undo a half's growth, but only to an earlier length.
+    pub(super) fn is_truncated(&self) -> bool {
+        let is_regular = self.len() == FIRST_RECORD as u64 || self.len().is_multiple_of(STEP_BYTES);
+        self.may_have_continued && !is_regular
+    }
+
+    /// Returns the bytes of one of [`Self::pieces`] without copying them.
+    pub(super) fn bytes_of(&self, piece: &Piece<'_>) -> Bytes {
+        self.bytes.slice_ref(piece.bytes)
+    }
+
     /// Returns the pieces in the order in which they were synced.
     pub(super) fn pieces(&self) -> impl Iterator<Item = Piece<'_>> {
         let decode =
@@ -187,16 +207,18 @@ pub(super) fn read(file: &dyn DiskFile, path: &Path) -> Result<Contents, Storage
         let detail = "a record is damaged, and a later one shows that it had been durable";
         return Err(corrupt(path, sequence, detail));
     }
-    let is_truncated = is_truncated(&bytes, position, id.salt);
-    Ok(Contents { generation: id.generation, is_truncated, bytes, records })
+    Ok(Contents {
+        generation: id.generation,
+        salt: id.salt,
+        position: position as u64,
+        may_have_continued: ends_within_record(&bytes, position, id.salt),
+        bytes,
+        records,
+    })
 }
 
-/// Returns whether a half ends within the record at `position`, at a length that the journal never
-/// gives it. A power loss can undo a half's growth, but only to an earlier length.
-fn is_truncated(bytes: &[u8], position: usize, salt: u64) -> bool {
-    if bytes.len() == FIRST_RECORD || (bytes.len() as u64).is_multiple_of(STEP_BYTES) {
-        return false;
-    }
+/// Returns whether a half ends within the record at `position`, or within the space for its header.
+fn ends_within_record(bytes: &[u8], position: usize, salt: u64) -> bool {
     match bytes.get(position..).and_then(|rest| rest.split_at_checked(RECORD_HEADER_BYTES)) {
         Some((header, rest)) => body_len(header, salt).is_some_and(|len| len > rest.len()),
         None => true,

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::UnreplayedAppends;
 use crate::disk::{JournaledDisk, SimOp};
 
 /// An operation or fault.
@@ -231,7 +232,8 @@ fn open_disk(sim: &SimDisk, journaled: bool) -> Arc<dyn Disk> {
         return disk;
     }
     let replayed = JournaledDisk::replay(sim, Path::new("data")).unwrap();
-    assert!(replayed.incomplete_dirs.is_empty(), "a log removed its newest segment");
+    let skipped = UnreplayedAppends::skipped_by(&replayed, sim, Path::new("data")).unwrap();
+    assert_eq!(skipped.segments().next(), None, "a dropped segment looks moved away");
     // A few records fill a half.
     Arc::new(JournaledDisk::open_with(disk, Path::new("data"), 20_000).unwrap())
 }

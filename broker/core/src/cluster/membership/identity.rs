@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use highwater_storage::{Disk, HardStateJournal, Identity, StorageError};
+use highwater_storage::{Disk, Identity, StorageError, StoredHardStates};
 
 use crate::cluster::options::{NodeConfig, NodeDeps, StartError};
 
@@ -81,7 +81,7 @@ fn check_nothing_is_missing(
     let is_member = identity.is_some_and(|identity| !identity.cluster_id.is_empty());
     let detail = if identity.is_none() && has_replicas {
         "it has replicas, but the file `identity` is missing"
-    } else if is_member && !has_replicas && !HardStateJournal::is_created(disk, dir)? {
+    } else if is_member && !has_replicas && !StoredHardStates::read(disk, dir)?.is_created()? {
         "it belongs to a cluster, but its replicas and its hard-state journal are missing"
     } else {
         return Ok(());

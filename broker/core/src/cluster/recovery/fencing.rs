@@ -15,6 +15,7 @@ use highwater_storage::StorageError;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
+use crate::replica::unless_corrupt;
 
 /// Timeout for a state request. A peer that drops packets delays this node's startup by this long.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -203,9 +204,4 @@ impl Node {
         let topic_id = unless_corrupt(self.engine().topic_of(raft_group))?;
         Ok(!topic_id.is_some_and(|id| metadata.deleted_topic_ids.contains_key(&id)))
     }
-}
-
-/// Treats a corrupt `replica` file as a missing one, since no retry can read it.
-fn unless_corrupt<T>(read: Result<Option<T>, StorageError>) -> Result<Option<T>, StorageError> {
-    read.or_else(|error| if error.is_corrupt() { Ok(None) } else { Err(error) })
 }

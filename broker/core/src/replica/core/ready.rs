@@ -7,7 +7,9 @@
 
 use highwater_proto::batch::stamped_checksum;
 use highwater_proto::internal::{AdvanceLogStart, ReplicaCheckpoint};
-use highwater_storage::{HardState, LogStart, ReplicaProgress, StagedCompaction, StorageError};
+use highwater_storage::{
+    DiskReserve, HardState, LogStart, ReplicaProgress, StagedCompaction, StorageError,
+};
 use prost::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{Ready, SnapshotStatus};
@@ -20,6 +22,7 @@ use super::{
     UnpersistedReady, rebuild,
 };
 use crate::replica::envelope::{self, EntryKind, ParsedEntry};
+use crate::replica::files::reserve::retry_with_reserve;
 use crate::replica::raft_log::decode_snapshot;
 use crate::replica::state::marker_entry::is_marker;
 
@@ -41,6 +44,12 @@ pub(super) enum AppendKind {
     /// Batches that are already in the leader's log. The entry that frees space (a new log start)
     /// may follow them, so a follower uses part of the reserve for them.
     ReplicatedBatches,
+}
+
+impl AsRef<DiskReserve> for Core {
+    fn as_ref(&self) -> &DiskReserve {
+        &self.reserve
+    }
 }
 
 impl Core {
@@ -283,23 +292,12 @@ impl Core {
         }
     }
 
-    /// Runs `write`, and if the disk is full, releases the reserve and retries once. `write` must
-    /// be safe to repeat after a failure.
+    /// Calls [`retry_with_reserve`] with this replica's reserve.
     pub(super) fn retry_with_reserve<T>(
         &mut self,
-        mut write: impl FnMut(&mut Self) -> Result<T, StorageError>,
+        write: impl FnMut(&mut Self) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
-        match write(self) {
-            Err(error) if error.is_disk_full() => {
-                if self.reserve.release() {
-                    let group = self.group;
-                    tracing::warn!(group, %error, "the disk is full; publishing is paused until space is freed");
-                }
-                // Retry even if another replica has just released the reserve.
-                write(self)
-            }
-            outcome => outcome,
-        }
+        retry_with_reserve(self, write)
     }
 
     fn try_reserve_space(

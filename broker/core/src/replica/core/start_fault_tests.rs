@@ -1,5 +1,5 @@
 //! Tests of a node's start, with the real journals and a single-replica partition: each I/O call
-//! fails in turn, or a journal or a directory is missing.
+//! fails in turn, a journal is missing or stale, or files are moved away.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -15,6 +15,8 @@ use super::{Core, CoreConfig, Effects, NewCore, OpenError, Proposal, ProposalBod
 use crate::replica::files::journals::open_journals;
 
 const DATA: &str = "/data";
+const REPLICA: &str = "/data/groups/7";
+const AWAY: &str = "/away";
 const APPENDS: [&str; 2] = ["appends-a.journal", "appends-b.journal"];
 const HARD_STATES: [&str; 2] = ["hard-state-a.journal", "hard-state-b.journal"];
 /// The log start offset after the trim of the exhaustive test.
@@ -184,25 +186,17 @@ fn replica_stays_closed_after_a_lost_journal_wherever_that_start_fails() {
     let (killed, _) = killed_node();
     let all = [APPENDS, HARD_STATES].concat();
     for lost in [&APPENDS[..1], &APPENDS[1..], &APPENDS[..], &HARD_STATES[..], &all[..]] {
-        for call in 0.. {
-            let sim = killed.fork(call);
-            remove(&sim, lost);
-            let fault = CallFault::all_at(call).find(|fault| fault.persists).unwrap();
-            let (_, failed_call) = sim.fail_during(fault, || open_storage(&sim).map(drop));
-            if call % 2 == 0 {
-                sim.crash();
-            }
-            assert_incomplete(&sim, &format!("{lost:?} {fault:?}"));
-            if failed_call.is_none() {
-                break;
-            }
-        }
+        let sim = killed.fork(1);
+        remove(&sim, lost);
+        after_each_failed_start(&sim, |sim, case| {
+            assert_incomplete(sim, &format!("{lost:?} {case}"));
+        });
     }
 }
 
 #[test]
 fn first_start_can_be_repeated_wherever_it_loses_power() {
-    for seed in 0..120 {
+    for seed in 0..150 {
         let sim = empty_disk(seed);
         sim.halt_during(u32::try_from(seed / 3).unwrap(), || drop(open_storage(&sim)));
         sim.crash();
@@ -232,48 +226,139 @@ fn journal_that_is_put_back_restores_every_event_for_the_recovery() {
 }
 
 #[test]
-fn replica_that_was_away_during_a_replay_is_never_taken_for_complete() {
-    let (killed, acknowledged) = killed_node();
-    let (here, away) = (Path::new("/data/groups/7"), Path::new("/away"));
-    let move_dir = |sim: &SimDisk, from: &Path, to: &Path| {
-        sim.create_dir_all(to).unwrap();
-        for name in sim.list(from).unwrap() {
-            sim.rename(&from.join(&name), &to.join(&name)).unwrap();
+fn replica_stays_closed_after_a_stale_journal_wherever_that_start_fails() {
+    let (old, mut acknowledged) = killed_node();
+    let killed = old.fork(1);
+    Node::open(&killed).unwrap().lead(&mut acknowledged, batches(3, 100)).unwrap();
+    for stale in [APPENDS, HARD_STATES] {
+        let put_back = killed.fork(1);
+        for path in stale.iter().map(|name| Path::new(DATA).join(name)) {
+            let file = old.open(&path, 0).unwrap();
+            let bytes = file.read(0, usize::try_from(file.len()).unwrap()).unwrap();
+            put_back.remove_file(&path).unwrap();
+            let copy = put_back.create(&path, 0).unwrap();
+            copy.write_at(0, &[&bytes]).and_then(|()| copy.sync()).unwrap();
         }
-        sim.remove_dir_all(from).unwrap();
-    };
-    // Without any replica, `groups/` is probably not mounted.
-    let sim = killed.fork(1);
-    move_dir(&sim, here, away);
-    assert!(open_storage(&sim).is_err_and(|error| error.is_corrupt()));
-    move_dir(&sim, away, here);
-    Node::open(&sim).unwrap().assert_has(acknowledged, "mounted again");
+        put_back.sync_dir(DATA.as_ref()).unwrap();
+        after_each_failed_start(&put_back, |sim, case| {
+            assert_incomplete(sim, &format!("{stale:?} {case}"));
+        });
+    }
+}
 
-    let sim = killed.fork(1);
+/// Calls `check` with a copy of `stopped` after a start that fails from each of its calls on, and
+/// after one that succeeds. Every second copy then loses power.
+fn after_each_failed_start(stopped: &SimDisk, check: impl Fn(&SimDisk, &str)) {
+    for call in 0.. {
+        let sim = stopped.fork(call);
+        let fault = CallFault::all_at(call).find(|fault| fault.persists).unwrap();
+        let (_, failed_call) = sim.fail_during(fault, || open_storage(&sim).map(drop));
+        // These leave the same files as a failure of the next call does.
+        if matches!(failed_call.as_deref(), Some("Open" | "Read" | "\"exists\"" | "\"list\"")) {
+            continue;
+        }
+        if call % 2 == 0 {
+            sim.crash();
+        }
+        check(&sim, &format!("{failed_call:?} {fault:?}"));
+        if failed_call.is_none() {
+            break;
+        }
+    }
+}
+
+/// Durably moves the files of `from` whose names `select` accepts.
+fn move_files(sim: &SimDisk, from: &str, to: &str, select: impl Fn(&str) -> bool) {
+    let (from, to) = (Path::new(from), Path::new(to));
+    sim.create_dir_all(to).unwrap();
+    for name in sim.list(from).unwrap().iter().filter(|name| select(name)) {
+        sim.rename(&from.join(name), &to.join(name)).unwrap();
+    }
+    if sim.list(from).unwrap().is_empty() {
+        sim.remove_dir_all(from).unwrap();
+    }
+    for dir in [from, to].iter().flat_map(|dir| dir.ancestors()) {
+        if sim.try_exists(dir).unwrap() {
+            sim.sync_dir(dir).unwrap();
+        }
+    }
+}
+
+/// Like [`killed_node`], with a second replica, so that `groups/` never looks unmounted.
+fn killed_node_with_two_replicas() -> (SimDisk, Acknowledged) {
+    let (sim, acknowledged) = killed_node();
     let other = CoreConfig { dir: "/data/groups/9".into(), ..config(&sim, 1, 0) };
     drop(Core::create(other, NewCore { group: 9, ..NewCore::single_replica() }).unwrap());
-    move_dir(&sim, here, away);
-    open_storage(&sim).map(drop).unwrap();
-    move_dir(&sim, away, here);
-    assert_incomplete(&sim, "moved back");
+    (sim, acknowledged)
+}
+
+fn has_unreplayed_appends(sim: &SimDisk) -> bool {
+    sim.try_exists("/data/unreplayed-appends".as_ref()).unwrap()
 }
 
 #[test]
-fn segment_that_was_away_during_a_replay_is_never_taken_for_complete() {
-    let (sim, _) = killed_node();
-    let dir = Path::new("/data/groups/7");
-    let newest = sim.list(dir).unwrap().into_iter().rfind(|name| name.ends_with(".log")).unwrap();
-    let (here, away) = (dir.join(newest), Path::new("/away"));
-    sim.rename(&here, away).unwrap();
+fn start_without_any_replica_fails_and_changes_nothing() {
+    let (sim, acknowledged) = killed_node();
+    move_files(&sim, REPLICA, AWAY, |_| true);
+    assert!(open_storage(&sim).is_err_and(|error| error.is_corrupt()));
+    move_files(&sim, AWAY, REPLICA, |_| true);
+    Node::open(&sim).unwrap().assert_has(acknowledged, "mounted again");
+}
+
+#[test]
+fn replica_that_was_away_returns_with_every_event_wherever_a_start_fails() {
+    let (away, acknowledged) = killed_node_with_two_replicas();
+    let assert_complete = |sim: &SimDisk, case: &str| {
+        let node = Node::open(sim).unwrap_or_else(|error| panic!("{case}: {error}"));
+        node.assert_has(acknowledged, case);
+        assert!(!has_unreplayed_appends(sim), "{case}");
+    };
+    move_files(&away, REPLICA, AWAY, |_| true);
+    after_each_failed_start(&away, |sim, case| {
+        move_files(sim, AWAY, REPLICA, |_| true);
+        assert_complete(sim, case);
+    });
+    (0..2).for_each(|_| open_storage(&away).map(drop).unwrap());
+    move_files(&away, AWAY, REPLICA, |_| true);
+    after_each_failed_start(&away, assert_complete);
+}
+
+#[test]
+fn replica_stays_closed_until_its_segment_returns() {
+    let (sim, acknowledged) = killed_node();
+    let names = sim.list(REPLICA.as_ref()).unwrap();
+    let newest = names.into_iter().rfind(|name| name.ends_with(".log")).unwrap();
+    move_files(&sim, REPLICA, AWAY, |name| name == newest);
+    (0..2).for_each(|_| assert_incomplete(&sim, "without the segment"));
+    move_files(&sim, AWAY, REPLICA, |_| true);
+    let without_journal = sim.fork(1);
+    Node::open(&sim).unwrap().assert_has(acknowledged, "moved back");
+    remove(&without_journal, &APPENDS);
+    (0..2).for_each(|_| assert_incomplete(&without_journal, "without the journal"));
+}
+
+#[test]
+fn kept_appends_never_reach_the_replica_that_replaces_their_own() {
+    let (sim, _) = killed_node_with_two_replicas();
+    move_files(&sim, REPLICA, AWAY, |_| true);
+    let (config, _) = open_storage(&sim).unwrap();
+    assert!(has_unreplayed_appends(&sim));
+    let joining = NewCore { replica: 2, voters: [].into(), ..NewCore::single_replica() };
+    drop(Core::create(config, joining).unwrap());
+    // The new log has a segment of the same name.
+    let names = sim.list(AWAY.as_ref()).unwrap();
+    let newest = names.into_iter().rfind(|name| name.ends_with(".log")).unwrap();
+    let segment = sim.create(&Path::new(REPLICA).join(newest), 0).unwrap();
+    segment.allocate(1 << 16).unwrap();
     open_storage(&sim).map(drop).unwrap();
-    sim.rename(away, &here).unwrap();
-    assert_incomplete(&sim, "moved back");
+    assert!(segment.read(0, 1 << 16).unwrap().iter().all(|byte| *byte == 0));
+    assert!(!has_unreplayed_appends(&sim));
 }
 
 #[test]
 fn truncated_journal_never_passes_for_a_complete_one() {
     let (killed, acknowledged) = killed_node();
-    let lengths = [20, 100, 4_096, 5_000].into_iter().chain((8_200..30_000).step_by(509));
+    let lengths = [20, 100, 4_096, 5_000, 8_192].into_iter().chain((8_200..30_000).step_by(509));
     for len in lengths {
         for name in [APPENDS, HARD_STATES].concat() {
             let (sim, path) = (killed.fork(1), Path::new(DATA).join(name));

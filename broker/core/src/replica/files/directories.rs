@@ -63,7 +63,7 @@ impl Engine {
     /// hard state is deleted, because the replica will never run again.
     pub(crate) async fn set_aside(&self, group: u64) -> Result<PathBuf, StorageError> {
         self.take_out_of_service(group).await;
-        let state = self.intact_state_of(group)?;
+        let state = unless_corrupt(self.state_of(group))?;
         let replica = match &state {
             Some(state) => state.replica_id.to_string(),
             None => "unknown".to_owned(),
@@ -96,7 +96,7 @@ impl Engine {
     /// command has deleted its topic or removed it from the group.
     pub async fn remove(&self, group: u64) -> Result<(), StorageError> {
         self.take_out_of_service(group).await;
-        let state = self.intact_state_of(group)?;
+        let state = unless_corrupt(self.state_of(group))?;
         self.remove_journal_record(group, state.as_ref())?;
         ReplicaFiles::new(Arc::clone(self.disk()), &self.group_dir(group)).remove_all()
     }
@@ -139,13 +139,15 @@ impl Engine {
         Ok(())
     }
 
-    /// Like [`Self::state_of`], but returns `None` for a corrupt file.
-    fn intact_state_of(&self, group: u64) -> Result<Option<ReplicaState>, StorageError> {
-        self.state_of(group).or_else(|error| if error.is_corrupt() { Ok(None) } else { Err(error) })
-    }
-
     fn state_of(&self, group: u64) -> Result<Option<ReplicaState>, StorageError> {
         let files = ReplicaFiles::new(Arc::clone(self.disk()), &self.group_dir(group));
         files.load_state()
     }
+}
+
+/// Treats a corrupt `replica` file as a missing one, since no retry can read it.
+pub(crate) fn unless_corrupt<T>(
+    read: Result<Option<T>, StorageError>,
+) -> Result<Option<T>, StorageError> {
+    read.or_else(|error| if error.is_corrupt() { Ok(None) } else { Err(error) })
 }

@@ -26,7 +26,7 @@ use crate::replica::core::{
 };
 use crate::replica::engine::PartitionSettings;
 use crate::replica::files::checkpoint::ReplicaFiles;
-use crate::replica::files::journals::retry_with_reserve;
+use crate::replica::files::reserve::retry_with_reserve;
 use crate::replica::runtime::input::{Input, MaySync};
 use crate::replica::runtime::worker::Worker;
 use crate::replica::state::producers::Producers;
@@ -188,7 +188,7 @@ impl Machine {
         if run_config.injected_bug == Some(InjectedBug::SkipReplay) {
             self.remove_append_journal();
         }
-        let appends = retry_with_reserve(&reserve, || self.replay(seed))?;
+        let appends = retry_with_reserve(&mut &reserve, |_| self.replay(seed))?;
         let disk: Arc<dyn Disk> = Arc::new(appends.clone());
         let (journal, _) = HardStateJournal::open(Arc::clone(&disk), DATA_DIR.as_ref())?;
         let subject_of = |group: u64| subject.filter(|_| group == MAIN_GROUP);

@@ -163,23 +163,20 @@ fn files_of_a_directory_that_cannot_be_removed_stay_durable() {
 }
 
 #[test]
-fn replay_reports_a_missing_half_directory_or_newest_file() {
+fn replay_reports_a_missing_half_or_file() {
     let missing = |change: fn(&SimDisk)| {
         let world = journaled(1);
         change(&world.sim);
         let replayed = JournaledDisk::replay(&world.sim, Path::new(ROOT)).unwrap();
-        (replayed.missing_half, replayed.incomplete_dirs.into_iter().next())
+        (replayed.missing_half, replayed.skipped.len())
     };
-    assert_eq!(missing(|sim| sim.remove_file(&path(0)).unwrap()), (None, None));
-    let without_half = (Some(journal_path()), None);
+    assert_eq!(missing(|sim| sim.remove_file(&path(0)).unwrap()), (None, 1));
+    let without_half = (Some(journal_path()), 0);
     assert_eq!(missing(|sim| sim.remove_file(&journal_path()).unwrap()), without_half);
     let zero = |sim: &SimDisk| sim.open(&journal_path(), 0).unwrap().fill(0, FIRST_RECORD as u64);
     assert_eq!(missing(zero), without_half);
     let without_dir = missing(|sim| sim.remove_dir_all(path(0).parent().unwrap()).unwrap());
-    assert_eq!(without_dir, (None, path(0).parent().map(Path::to_path_buf)));
-    let without_newest =
-        |sim: &SimDisk| (1..FILES).for_each(|it| sim.remove_file(&path(it)).unwrap());
-    assert_eq!(missing(without_newest), without_dir);
+    assert_eq!(without_dir, (None, 2));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::calls::Calls;
 use super::listener_context::ListenerContext;
 use super::methods::Admission;
 use super::{caller_of, connection_of, response_memory, work};
-use crate::service::{QueueService, QueueSettings};
+use crate::service::QueueService;
 
 /// Stands in for `WorkDelivery.must_drain` in the response to Receive, which cannot gain a field.
 const MUST_DRAIN_HEADER: &str = "highwater-must-drain";
@@ -97,13 +97,7 @@ async fn update_filter(
     request: Request<v1::QueueFilterServiceUpdateRequest>,
 ) -> Result<Response<v1::QueueServiceUpdateResponse>, Status> {
     let (caller, request) = (caller_of(&request)?, request.into_inner());
-    let mut destructive = request.update.clone().unwrap_or_default();
-    if !request.discard_waiting {
-        destructive.set.remove(QueueSettings::FILTER);
-    }
-    let change = Change::UpdateQueue(destructive);
-    let make = context.service.queues().update_filter(&caller, request);
-    let made = context.service.inspection().with_warnings(&caller, change, make).await;
+    let made = context.service.inspection().update_filter_with_warnings(&caller, request).await;
     context.respond_with_warnings(made)
 }
 

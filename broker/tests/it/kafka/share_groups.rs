@@ -5,6 +5,7 @@ mod administration;
 mod authorization;
 mod dead_letters;
 mod deliveries;
+mod kept_filters;
 pub(crate) mod member;
 
 use highwater_proto::v1;

@@ -84,7 +84,8 @@ impl QueueView {
         }
     }
 
-    pub(crate) fn to_image(&self) -> QueueImage {
+    #[doc(hidden)]
+    pub fn to_image(&self) -> QueueImage {
         QueueImage {
             name: self.name.clone(),
             id: self.id,

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use highwater_proto::internal::SetGroupConfig;
-use highwater_proto::internal::count_messages::Selection;
 use highwater_proto::v1;
 
 use super::{ConfigChange, ConfigService, Setting};
@@ -104,8 +103,8 @@ impl ConfigService {
             let description = format!("set {:?}, unset {:?}", change.set, change.unset);
             let losses = Box::pin(self.queue_losses(&change, &changed)).await;
             node.set_group_config(change).await?;
-            for (queue, loss, count) in losses {
-                count.log_loss(&queue, loss);
+            for (queue, risk, count) in losses {
+                count.log_loss(&queue, &format!("a group's new configuration {}", risk.effect()));
             }
             self.authorizer.audit_change(
                 principal,
@@ -120,38 +119,20 @@ impl ConfigService {
         Ok(changed)
     }
 
-    /// Counts what a change destroys in the group's queues. Each loss has its queue and description.
+    /// Counts what a change destroys in the group's queues. Each loss has its queue's name.
     async fn queue_losses(
         &self,
         change: &SetGroupConfig,
         changed: &GroupConfig,
-    ) -> Vec<(String, &'static str, MessageCount)> {
+    ) -> Vec<(String, Risk, MessageCount)> {
         let settings = changed.queue_settings_for(change.set.keys().chain(&change.unset));
         let view = self.node.shared_view();
         let mut losses = Vec::new();
         for queue in Vec::from_iter(view.queues.of_share_group(&change.group)) {
             let Ok(updated) = queue.updated(&settings, &[]) else { continue };
             for risk in risks(&queue.settings, &updated.settings) {
-                let (loss, count) = match risk {
-                    Risk::Drops { failures_min } => {
-                        let failing = Selection::FailuresMin(failures_min);
-                        let count = self.queue_service.count_waiting(queue, None, failing).await;
-                        ("a group's new configuration may drop failing messages", count)
-                    }
-                    Risk::AbandonsLetters => {
-                        let status =
-                            self.queue_service.statuses(std::slice::from_ref(queue)).await.pop();
-                        let letters = status.and_then(|it| it.outcomes?.waiting_letters);
-                        let count = MessageCount {
-                            known: letters.unwrap_or(0),
-                            is_partial: letters.is_none(),
-                        };
-                        ("a group's new configuration leaves waiting dead letters behind", count)
-                    }
-                    // A group has no keys for the filter and the retention.
-                    Risk::PassesOver | Risk::DeletesFinished | Risk::ReleasesUnfinished => continue,
-                };
-                losses.push((queue.name.clone(), loss, count));
+                let count = self.queue_service.count_at_risk(queue, &updated.settings, risk).await;
+                losses.push((queue.name.clone(), risk, count));
             }
         }
         losses

@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{DeleteQueue, QueueImage, SetGroupConfig, UpdateQueue};
+use highwater_proto::internal::{DeleteQueue, SetGroupConfig, UpdateQueue};
 use highwater_proto::v1;
 
 use super::{DryRunService, Run, Settings};
 use crate::access::rights::Operation;
-use crate::access::{Principal, Resource, Right};
+use crate::access::{Principal, Resource};
+use crate::cluster::QueueView;
 use crate::cluster::group_config::adapt_to_level;
-use crate::cluster::{QueueSettings, QueueView};
 use crate::error::{BrokerError, QueueErrorKind};
 use crate::queues::dead_letter_topic_config;
-use crate::service::queues::definitions::changes_dead_letter_owner;
-use crate::service::{CallError, reject_internal_topic, replication_factor};
+use crate::service::queues::DeadLetterRole;
+use crate::service::queues::definitions::CheckedUpdate;
+use crate::service::{CallError, replication_factor};
 
 fn find(run: &Run, name: &str) -> Result<Arc<QueueView>, BrokerError> {
     run.state.shared_view().queues.get(name).cloned().ok_or_else(|| QueueErrorKind::unknown(name))
@@ -27,23 +28,17 @@ impl DryRunService {
         run: &mut Run,
         request: v1::QueueServiceCreateRequest,
     ) -> Result<(), BrokerError> {
-        let v1::QueueServiceCreateRequest { name, topic, settings, .. } = request;
-        let resource = Resource::Queue(&name);
-        let node = self.authorizer.authorize_admin(principal, Operation::CREATE, resource).await?;
-        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&topic))?;
-        reject_internal_topic(&topic)?;
-        let mut image = QueueImage { name, topic, settings, ..QueueImage::default() };
-        let requested = QueueView::new(image.clone())?;
+        let node = self.queue_service.authorize_creation(principal, &request).await?;
+        let mut requested = self.queue_service.requested_queue(&request)?;
         self.queue_service.authorize_retention(principal, &requested)?;
-        let source = run.state.topic(&image.topic);
-        if source.is_err() && run.state.shared_view().mirrors.reserves(&image.topic) {
+        let source = run.state.topic(&requested.topic);
+        if source.is_err() && run.state.shared_view().mirrors.reserves(&requested.topic) {
             // A mirror creates the topic later, with settings that are not known yet.
             return self.create_letter_topic(principal, run, &requested).await;
         }
-        image.topic_id.clone_from(&source?.id);
+        requested.topic_id.clone_from(&source?.id);
         self.create_letter_topic(principal, run, &requested).await?;
-        image.settings.clone_from(&requested.overrides);
-        run.state.apply(&node, Command::CreateQueue(image))?;
+        run.state.apply(&node, Command::CreateQueue(requested.to_image()))?;
         // The configuration of a share group overrides the settings of its new queue.
         self.record_queue(principal, run, &requested);
         let created = find(run, &requested.name)?;
@@ -61,22 +56,15 @@ impl DryRunService {
         let resource = Resource::Queue(&name);
         let node = self.authorizer.authorize_admin(principal, Operation::ALTER, resource).await?;
         let before = find(run, &name)?;
-        let after = before.updated(&set, &unset)?;
-        if set.keys().chain(&unset).any(|key| key == QueueSettings::FILTER) {
-            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&after.topic))?;
-        }
-        let changes_retention = after.settings.retention != before.settings.retention;
-        if changes_retention {
-            self.queue_service.authorize_retention(principal, &after)?;
-        }
-        let changes_owner = changes_dead_letter_owner(&before.settings, &after.settings, &set);
-        if changes_owner {
+        let CheckedUpdate { after, role, affects_letter_retention, .. } =
+            self.queue_service.check_update(principal, &before, &set, &unset)?;
+        if role == Some(DeadLetterRole::Owner) {
             self.create_letter_topic(principal, run, &after).await?;
         }
         set.iter_mut().for_each(|(key, value)| value.clone_from(&after.overrides[key]));
         let update = UpdateQueue { name, id: before.id, set, unset, ..UpdateQueue::default() };
         run.state.apply(&node, Command::UpdateQueue(update))?;
-        if changes_owner || changes_retention {
+        if affects_letter_retention {
             self.retain_letters(principal, run, &after);
         }
         Ok(())

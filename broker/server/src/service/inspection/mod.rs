@@ -30,7 +30,7 @@ use super::remote::RemoteService;
 use super::shared::Shared;
 use super::topics::TopicService;
 use super::transactions::TransactionService;
-use crate::cluster::{Node, QueueView};
+use crate::cluster::Node;
 use crate::env::{Clock, Tasks};
 use crate::schedules::Schedules;
 use crate::schemas::Schemas;
@@ -97,17 +97,6 @@ impl InspectionService {
             audiences: Mutex::default(),
             expiries: Mutex::default(),
         })
-    }
-
-    /// Counts each queue's waiting dead letters; `None` if a leader did not report them.
-    async fn waiting_letters(&self, queues: &[Arc<QueueView>]) -> Vec<Option<u64>> {
-        let statuses = self.queue_service.statuses(queues).await.into_iter();
-        let counts =
-            statuses.zip(queues).map(|(status, queue)| match queue.settings.dead_letter_target() {
-                Some(_) => status.outcomes?.waiting_letters,
-                None => Some(0),
-            });
-        counts.collect()
     }
 
     /// Returns the subjects with this prefix that have a schema, without checking permissions.

@@ -25,15 +25,23 @@ enum Creation {
     New(Arc<QueueView>),
 }
 
+/// A validated and authorized update of a queue.
+pub(in crate::service) struct CheckedUpdate {
+    pub(in crate::service) after: QueueView,
+    sets_filter: bool,
+    /// What the update makes its caller for the queue's dead letters.
+    pub(in crate::service) role: Option<DeadLetterRole>,
+    /// Whether the dead-letter topic may now have to keep its events longer.
+    pub(in crate::service) affects_letter_retention: bool,
+}
+
 impl QueueService {
     pub(crate) async fn create(
         &self,
         principal: &Principal,
         request: v1::QueueServiceCreateRequest,
     ) -> Result<v1::QueueServiceCreateResponse, CallError> {
-        let resource = Resource::Queue(&request.name);
-        let node = self.authorizer.authorize_admin(principal, Operation::CREATE, resource).await?;
-        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
+        let node = self.authorize_creation(principal, &request).await?;
         let mut creation = self.validate_new_queue(&request).await?;
         if let Creation::New(queue) = &mut creation {
             let users = self.dead_letter_users(principal, DeadLetterRole::Owner);
@@ -63,23 +71,42 @@ impl QueueService {
         self.started_queue(&queue, is_new, request.if_not_exists).await
     }
 
-    async fn validate_new_queue(
+    pub(in crate::service) async fn authorize_creation(
+        &self,
+        principal: &Principal,
+        request: &v1::QueueServiceCreateRequest,
+    ) -> Result<Node, BrokerError> {
+        let resource = Resource::Queue(&request.name);
+        let node = self.authorizer.authorize_admin(principal, Operation::CREATE, resource).await?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
+        Ok(node)
+    }
+
+    /// Returns the queue that `request` describes, after the checks that do not need its topic.
+    pub(in crate::service) fn requested_queue(
         &self,
         request: &v1::QueueServiceCreateRequest,
-    ) -> Result<Creation, BrokerError> {
+    ) -> Result<QueueView, BrokerError> {
         self.queues_view()?;
         reject_internal_topic(&request.topic)?;
-        let image = QueueImage {
+        let queue = QueueView::new(QueueImage {
             name: request.name.clone(),
             topic: request.topic.clone(),
             settings: request.settings.clone(),
             start: request.start,
             start_offsets: request.start_offsets.clone(),
             ..QueueImage::default()
-        };
-        // This precedes the topic's lookup, so that a plan can check a queue of a future topic.
-        let mut queue = QueueView::new(image)?;
+        })?;
         self.check_filter_level(&queue)?;
+        Ok(queue)
+    }
+
+    async fn validate_new_queue(
+        &self,
+        request: &v1::QueueServiceCreateRequest,
+    ) -> Result<Creation, BrokerError> {
+        // This precedes the topic's lookup, so that a plan can check a queue of a future topic.
+        let mut queue = self.requested_queue(request)?;
         // Another node may only just have created the topic, or deleted a queue of this name.
         self.node.confirm_metadata().await?;
         let topic = self.node.topic(&request.topic, "")?;
@@ -172,38 +199,22 @@ impl QueueService {
             .authorize_admin(principal, Operation::ALTER, Resource::Queue(&name))
             .await?;
         let before = self.latest_queue(&name, 0).await?;
-        let after = before.updated(&set, &unset)?;
-        self.check_filter_level(&after)?;
-        let sets_filter = set.keys().chain(&unset).any(|key| key == QueueSettings::FILTER);
-        if sets_filter {
-            // The counts show whether any event has a given key or header.
-            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&after.topic))?;
-        }
+        let CheckedUpdate { after, sets_filter, role, affects_letter_retention } =
+            self.check_update(principal, &before, &set, &unset)?;
         let kept = match waiting.filter(|_| sets_filter) {
             Some(waiting) => self.change_of_kept(&before, &after, waiting).boxed().await?,
             None => None,
         };
-        if after.settings.retention != before.settings.retention {
-            self.authorize_retention(principal, &after)?;
-        }
-        let (old, new) = (&before.settings, &after.settings);
-        let target = new.dead_letter_target();
-        let role = if changes_dead_letter_owner(old, new, &set) {
+        if role == Some(DeadLetterRole::Owner) {
             self.prepare_dead_letter_topic(principal, &after, validate_only).await?;
-            Some(DeadLetterRole::Owner)
-        } else if self.edits_dead_letters(principal, target, &old.to_map(), &new.to_map()) {
-            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&after.topic))?;
-            Some(DeadLetterRole::Editor)
-        } else {
-            None
-        };
+        }
         if validate_only {
             return Ok(v1::QueueServiceUpdateResponse { queue: Some(self.queue_message(&after)) });
         }
         let users = role.and_then(|role| self.dead_letter_users(principal, role));
         let mut change = describe_change(&before.settings, &after.settings);
         match &kept {
-            Some(Kept::Keep(_)) if old.filter != new.filter => {
+            Some(Kept::Keep(_)) if before.settings.filter != after.settings.filter => {
                 change += ", keeping waiting messages"
             }
             Some(Kept::Replace(_)) if change.is_empty() && !before.kept_filters.is_empty() => {
@@ -216,13 +227,47 @@ impl QueueService {
             self.audit_queue(principal, Operation::ALTER, &name, change);
         }
         let stored = self.queue(&name, before.id)?;
-        if role == Some(DeadLetterRole::Owner) || new.retention != old.retention {
+        if affects_letter_retention {
             self.topics.retain_letters_of_queue(Some(principal), &stored).await;
         }
         if sets_filter {
             self.pin_settings(&stored).await?;
         }
         Ok(v1::QueueServiceUpdateResponse { queue: Some(self.queue_message(&stored)) })
+    }
+
+    /// Validates and authorizes an update, except for what [`Self::prepare_dead_letter_topic`]
+    /// checks for a new owner.
+    pub(in crate::service) fn check_update(
+        &self,
+        principal: &Principal,
+        before: &QueueView,
+        set: &BTreeMap<String, String>,
+        unset: &[String],
+    ) -> Result<CheckedUpdate, BrokerError> {
+        let after = before.updated(set, unset)?;
+        self.check_filter_level(&after)?;
+        let (old, new) = (&before.settings, &after.settings);
+        let sets_filter = set.keys().chain(unset).any(|key| key == QueueSettings::FILTER);
+        if sets_filter {
+            // The counts show whether any event has a given key or header.
+            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&after.topic))?;
+        }
+        if new.retention != old.retention {
+            self.authorize_retention(principal, &after)?;
+        }
+        let target = new.dead_letter_target();
+        let role = if changes_dead_letter_owner(old, new, set) {
+            Some(DeadLetterRole::Owner)
+        } else if self.edits_dead_letters(principal, target, &old.to_map(), &new.to_map()) {
+            self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&after.topic))?;
+            Some(DeadLetterRole::Editor)
+        } else {
+            None
+        };
+        let affects_letter_retention =
+            role == Some(DeadLetterRole::Owner) || new.retention != old.retention;
+        Ok(CheckedUpdate { after, sets_filter, role, affects_letter_retention })
     }
 
     fn check_filter_level(&self, queue: &QueueView) -> Result<(), BrokerError> {
@@ -319,7 +364,7 @@ impl QueueService {
 
 /// Whether an update makes its caller the owner of the queue's dead letters. Setting either key
 /// again does, and recreates a deleted dead-letter topic.
-pub(in crate::service) fn changes_dead_letter_owner(
+fn changes_dead_letter_owner(
     old: &QueueSettings,
     new: &QueueSettings,
     set: &BTreeMap<String, String>,

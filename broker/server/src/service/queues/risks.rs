@@ -1,5 +1,6 @@
 //! Decides what a change of a queue's settings can destroy, and counts the affected messages.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
@@ -27,6 +28,19 @@ pub(in crate::service) enum Risk {
     Drops { failures_min: u32 },
     /// Waiting dead letters can no longer be redriven.
     AbandonsLetters,
+}
+
+impl Risk {
+    /// Describes the loss for the log, as a predicate.
+    pub(in crate::service) fn effect(self) -> &'static str {
+        match self {
+            Self::PassesOver => "passes over waiting messages",
+            Self::DeletesFinished => "deletes finished events",
+            Self::ReleasesUnfinished => "stops holding unfinished messages",
+            Self::Drops { .. } => "may drop failing messages",
+            Self::AbandonsLetters => "leaves waiting dead letters behind",
+        }
+    }
 }
 
 /// Returns what changing a queue's settings from `old` to `new` can destroy.
@@ -79,6 +93,43 @@ impl MessageCount {
 }
 
 impl QueueService {
+    /// Counts the messages that a `risk` of the `new` settings affects. A change of the retention
+    /// affects the topic's events instead, which this does not count.
+    pub(in crate::service) async fn count_at_risk(
+        &self,
+        queue: &Arc<QueueView>,
+        new: &QueueSettings,
+        risk: Risk,
+    ) -> MessageCount {
+        let selection = match risk {
+            Risk::PassesOver => {
+                Selection::UnmatchedBy(new.filter.as_ref().map_or("", |it| it.as_str()).to_owned())
+            }
+            Risk::Drops { failures_min } => Selection::FailuresMin(failures_min),
+            Risk::AbandonsLetters => {
+                let mut counts = self.count_waiting_letters(std::slice::from_ref(queue)).await;
+                let letters = counts.pop().flatten();
+                return MessageCount { known: letters.unwrap_or(0), is_partial: letters.is_none() };
+            }
+            Risk::DeletesFinished | Risk::ReleasesUnfinished => return MessageCount::default(),
+        };
+        self.count_waiting(queue, None, selection).await
+    }
+
+    /// Counts each queue's waiting dead letters; `None` if a leader did not report them.
+    pub(in crate::service) async fn count_waiting_letters(
+        &self,
+        queues: &[Arc<QueueView>],
+    ) -> Vec<Option<u64>> {
+        let statuses = self.statuses(queues).await.into_iter();
+        let counts =
+            statuses.zip(queues).map(|(status, queue)| match queue.settings.dead_letter_target() {
+                Some(_) => status.outcomes?.waiting_letters,
+                None => Some(0),
+            });
+        counts.collect()
+    }
+
     /// Counts the selected messages of one partition, or of all.
     pub(in crate::service) async fn count_waiting(
         &self,

@@ -20,7 +20,7 @@ use serde_json::Value;
 use super::listing::page_size;
 use super::topics::{null_keys, settings};
 use super::{QUEUES_PATH, query};
-use crate::service::{QueueSettings, queue_status};
+use crate::service::queue_status;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::URL_ENCODE_SET;
 use crate::web::http_error::HttpError;
@@ -271,19 +271,16 @@ pub(super) async fn change(
     let body: QueueChange = web.read_json(&head.headers, body).await?;
     let (set, unset) = (settings(&body.settings)?, null_keys(&body.settings));
     let request = v1::QueueServiceUpdateRequest { name, set, unset, validate_only: false };
-    let (queues, principal) = (web.service.queues(), &caller.principal);
-    let mut destructive = request.clone();
-    let update = if keeps_waiting {
-        destructive.set.remove(QueueSettings::FILTER);
+    let (inspection, principal) = (web.service.inspection(), &caller.principal);
+    let (updated, warnings) = if keeps_waiting {
         let mut keeping = v1::QueueFilterServiceUpdateRequest::default();
         keeping.update = Some(request);
-        queues.update_filter(principal, keeping).boxed()
+        inspection.update_filter_with_warnings(principal, keeping).await?
     } else {
-        queues.update(principal, request).boxed()
+        let change = Change::UpdateQueue(request.clone());
+        let update = web.service.queues().update(principal, request).boxed();
+        inspection.with_warnings(principal, change, update).await?
     };
-    let change = Change::UpdateQueue(destructive);
-    let (updated, warnings) =
-        web.service.inspection().with_warnings(principal, change, update).await?;
     Ok(Json(DefinitionView { warnings, ..DefinitionView::from(updated.queue) }).into_response())
 }
 

@@ -67,8 +67,10 @@ impl InspectionService {
                 with_backlog.push(Arc::clone(queue));
             }
         }
-        let (waiting, blocked) =
-            futures::join!(self.waiting_letters(&with_letters), self.blocked_queues(&with_backlog));
+        let (waiting, blocked) = futures::join!(
+            self.queue_service.count_waiting_letters(&with_letters),
+            self.blocked_queues(&with_backlog)
+        );
         for (queue, waiting) in with_letters.iter().zip(waiting) {
             let finding = letter_finding(
                 Kind::QueueDeadLetters,

@@ -62,16 +62,18 @@ impl InspectionService {
 
     /// Reports the letters that stay in their topic when `queues` are deleted or lose theirs.
     pub(super) async fn abandoned_letters(&self, queues: &[Arc<QueueView>]) -> Vec<Finding> {
-        let counts = self.waiting_letters(queues).await.into_iter().map(Count::from);
-        let waiting = queues.iter().zip(counts).filter(|(_, count)| !count.is_zero());
-        let losses = waiting.map(|(queue, count)| {
-            let predicate = format!("leaves {} behind", count.of("waiting dead letter"));
-            Finding::about(Kind::WaitingDeadLetters, Resource::Queue(&queue.name), &predicate)
-                .count(count)
-                .command("queue dead-letters")
-        });
-        losses.collect()
+        let counts = self.queue_service.count_waiting_letters(queues).await;
+        let losses = queues.iter().zip(counts);
+        losses.filter_map(|(queue, count)| letter_loss(queue, Count::from(count))).collect()
     }
+}
+
+/// Returns the finding about a queue's waiting dead letters, unless there are none.
+pub(super) fn letter_loss(queue: &QueueView, count: Count) -> Option<Finding> {
+    let predicate = format!("leaves {} behind", count.of("waiting dead letter"));
+    let finding =
+        Finding::about(Kind::WaitingDeadLetters, Resource::Queue(&queue.name), &predicate);
+    (!count.is_zero()).then(|| finding.count(count).command("queue dead-letters"))
 }
 
 fn message_loss(queue: &str, summary: &v1::QueueSummary) -> Option<Finding> {

@@ -72,7 +72,7 @@ impl InspectionService {
     /// Names the queues with waiting letters, because a redrive reopens a letter's original event.
     async fn redrive_notes(&self, principal: &Principal, topic: &TopicView) -> Vec<String> {
         let queues = self.visible_queues(principal, topic);
-        let counts = self.waiting_letters(&queues).await;
+        let counts = self.queue_service.count_waiting_letters(&queues).await;
         let mut notes = Vec::new();
         for (queue, _) in queues.iter().zip(counts).filter(|(_, count)| *count > Some(0)) {
             let queue = Resource::Queue(&queue.name);
@@ -203,7 +203,7 @@ impl InspectionService {
         let writers = writers.remove(topic).unwrap_or_default();
         let queues: Vec<_> =
             writers.iter().filter_map(|it| self.queue_service.queue(it, 0).ok()).collect();
-        let counts = self.waiting_letters(&queues).await;
+        let counts = self.queue_service.count_waiting_letters(&queues).await;
         let mut waiting: Vec<_> =
             queues.iter().map(|it| Resource::Queue(&it.name)).zip(counts).collect();
         if queues.is_empty() && is_dead_letter_topic(topic) {

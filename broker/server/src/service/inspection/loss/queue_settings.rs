@@ -8,6 +8,7 @@ use highwater_proto::internal::count_messages::Selection;
 use highwater_proto::v1::{self, position::At};
 
 use super::Preview;
+use super::consumers::letter_loss;
 use super::cut::Cut;
 use crate::access::{Principal, Resource};
 use crate::cluster::topic_config::TopicConfig;
@@ -102,6 +103,7 @@ impl InspectionService {
         new: &QueueSettings,
         risk: Risk,
     ) -> Preview {
+        let count = Count::from(self.queue_service.count_at_risk(queue, new, risk).await);
         let losses = match risk {
             Risk::DeletesFinished => {
                 let ends = self.finished_by_all(topic).await;
@@ -110,27 +112,20 @@ impl InspectionService {
             Risk::ReleasesUnfinished => {
                 return self.preview_release(principal, topic, queue, new.retention).await;
             }
-            Risk::AbandonsLetters => self.abandoned_letters(std::slice::from_ref(queue)).await,
+            Risk::AbandonsLetters => Vec::from_iter(letter_loss(queue, count)),
             Risk::PassesOver => {
-                let filter = new.filter.as_ref().map_or("", |it| it.as_str()).to_owned();
-                let count = self.count_selected(queue, Selection::UnmatchedBy(filter)).await;
                 let messages = count.of("waiting message");
                 let predicate =
                     format!("passes over {messages} that the new filter does not match");
                 message_loss(Kind::UnmatchedMessages, queue, count, &predicate)
             }
-            Risk::Drops { failures_min } => {
-                let count = self.count_selected(queue, Selection::FailuresMin(failures_min)).await;
+            Risk::Drops { .. } => {
                 let messages = count.of("failing message");
                 let predicate = format!("drops {messages} if the last delivery fails too");
                 message_loss(Kind::FailingMessages, queue, count, &predicate)
             }
         };
         Preview { losses, ..Preview::default() }
-    }
-
-    async fn count_selected(&self, queue: &QueueView, selection: Selection) -> Count {
-        self.queue_service.count_waiting(queue, None, selection).await.into()
     }
 
     /// Returns the offsets before which a topic's first queue with `retention=acknowledged` would
@@ -185,8 +180,8 @@ impl InspectionService {
         }
         if config.compact && retention == QueueRetention::Topic {
             let end = v1::Position { at: Some(At::End(v1::position::End {})) };
-            let count = self.count_selected(queue, Selection::Before(end)).await;
-            let count = Count { is_estimate: true, ..count };
+            let count = self.queue_service.count_waiting(queue, None, Selection::Before(end)).await;
+            let count = Count { is_estimate: true, ..Count::from(count) };
             let predicate = format!("can lose {} to compaction", count.of("unfinished message"));
             preview.losses.extend(message_loss(Kind::UnfinishedMessages, queue, count, &predicate));
         }

@@ -26,6 +26,21 @@ impl InspectionService {
         Ok((result, warnings))
     }
 
+    /// Updates a queue with a decision about its waiting messages, and warns like
+    /// [`Self::with_warnings`].
+    pub(crate) async fn update_filter_with_warnings(
+        &self,
+        principal: &Principal,
+        request: v1::QueueFilterServiceUpdateRequest,
+    ) -> Result<(v1::QueueServiceUpdateResponse, Vec<String>), CallError> {
+        let mut destructive = request.update.clone().unwrap_or_default();
+        if !request.discard_waiting {
+            destructive.set.remove(QueueSettings::FILTER);
+        }
+        let update = Box::pin(self.queue_service.update_filter(principal, request));
+        self.with_warnings(principal, Change::UpdateQueue(destructive), update).await
+    }
+
     async fn warnings(
         &self,
         principal: &Principal,

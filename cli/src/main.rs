@@ -17,6 +17,7 @@ mod output;
 mod plan;
 mod position;
 mod profile;
+mod repeated_keys;
 mod schema;
 mod shell;
 mod signals;
@@ -35,6 +36,7 @@ fn main() -> ExitCode {
     // On an invalid command line, clap prints its message and exits with 2.
     let matches = Cli::command().get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    repeated_keys::warnings(&matches).iter().for_each(|warning| output::notice(warning));
     match local_paths::check(&matches).and_then(|()| run(cli)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {

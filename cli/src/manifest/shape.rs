@@ -332,7 +332,36 @@ impl<'de> Visitor<'de> for Find<'_> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::manifest::Manifest;
+
+    /// Compares `shape` with what [`Manifest`] deserializes at the `@` in `document`.
+    fn assert_matches_manifest(shape: Shape, document: &str) {
+        let nest = |inner: &str| document.replace('@', inner);
+        let fields = match shape {
+            Fields(fields) => fields,
+            Named(inner) | Qualified(inner) => {
+                return assert_matches_manifest(*inner, &nest("{name: @}"));
+            }
+            List(inner) => return assert_matches_manifest(*inner, &nest("[@]")),
+            Settings | Headers | Pattern | Any => &[],
+        };
+        // The error for an unknown field lists a struct's fields, each in backquotes.
+        let error = serde_yaml_ng::from_str::<Manifest>(&nest("{probe: }")).err();
+        let error = error.map(|error| error.to_string()).unwrap_or_default();
+        let listed = error.split_once("unknown field `probe`").map_or("", |(_, rest)| rest);
+        let deserialized: BTreeSet<&str> = listed.split('`').skip(1).step_by(2).collect();
+        let checked: BTreeSet<&str> = fields.iter().map(|(name, _)| *name).collect();
+        assert_eq!(checked, deserialized, "{document}");
+        for (name, inner) in fields {
+            assert_matches_manifest(*inner, &nest(&format!("{{{name}: @}}")));
+        }
+    }
+
+    #[test]
+    fn shapes_have_exactly_the_fields_of_the_manifest() {
+        assert_matches_manifest(Fields(SECTIONS), "@");
+    }
 
     #[test]
     fn mistakes_are_reported_with_their_place_and_remedy() {

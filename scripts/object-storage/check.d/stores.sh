@@ -24,7 +24,8 @@ start_seaweedfs() {
     mkdir -p "$work/seaweedfs"
     jq --null-input '{identities: [{name: "highwater", actions: ["Admin", "Read", "List", "Write"],
         credentials: [{accessKey: env.AWS_ACCESS_KEY_ID, secretKey: env.AWS_SECRET_ACCESS_KEY}]}]}' >"$work/identities.json"
-    env -i --chdir "$work" HOME="$work" "$weed" -logtostderr server -dir "$work/seaweedfs" \
+    # Writes would wait while a new master creates seven volumes, so it creates one at a time.
+    env -i --chdir "$work" HOME="$work" WEED_MASTER_VOLUME_GROWTH_COPY_1=1 "$weed" -logtostderr server -dir "$work/seaweedfs" \
         -ip 127.0.0.1 -ip.bind 127.0.0.1 -master.telemetry=false -master.volumeSizeLimitMB 256 \
         -s3 -s3.config "$work/identities.json" -s3.iam=false -s3.port.iceberg 0 -volume.max 100 -volume.preStopSeconds 0 \
         -s3.port "$port" -s3.port.grpc $((port + 1)) -s3.localSocket "$work/s3.sock" \
@@ -33,8 +34,9 @@ start_seaweedfs() {
         -filer.port $((port + 6)) -filer.port.grpc $((port + 7)) -filer.localSocket "$work/filer.sock" \
         >>"$work/seaweedfs.log" 2>&1 </dev/null &
     store_pid=$!
-    # The S3 API responds before a volume server has registered.
-    until { s3 '' --head >/dev/null || s3 '' --request PUT; } && s3 /ready --request PUT --data ready; do
+    # The S3 API responds before a volume server has registered, and a first write can succeed while
+    # the next still waits.
+    until { s3 '' --head >/dev/null || s3 '' --request PUT; } && s3 '/ready-[1-3]' --request PUT --data ready; do
         kill -0 "$store_pid" && [ "$SECONDS" -lt "$deadline" ] || die 'SeaweedFS did not start: see seaweedfs.log'
         sleep 0.2
     done

@@ -354,8 +354,9 @@ step_chaos() {
 
 # All features at once, checked against a ledger.
 step_combined() {
-    NO_BUILD=1 scripts/chaos --clients combined --seed 1 \
-        --steps evolve_schema+add_partitions+change_permissions+read_errors+no_permission,restore,clock_ahead
+    local rounds=evolve_schema+add_partitions+change_permissions+read_errors+no_permission,change_filter+restore,clock_ahead
+    [ "$tier" != full ] || rounds+=,recover_tiered+migrate+roll_back_source,copy_cluster+copy_starts_first,switch_over,fail_over
+    NO_BUILD=1 scripts/chaos --clients combined --seed 1 --steps "$rounds"
 }
 
 # The Python and TypeScript libraries: lints, types, packages and scenarios.

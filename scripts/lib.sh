@@ -10,6 +10,8 @@ client=(env)
 declare -A place=()
 # The seeds of nodes that join a running cluster.
 declare -A seeds_of=()
+# The IDs of nodes that run a copy of another node's data directory.
+declare -A node_ids=()
 # If set, each node cycles through 1, 2 and 8 workers as it restarts, beginning where this number selects.
 workers_seed=''
 declare -A start_count=()
@@ -173,7 +175,7 @@ start_node() {
     # A shell of its own waits for the broker, so that its end is noted in the log and not announced on the terminal.
     (
         # shellcheck disable=SC2086
-        ${place[$node]:-} "$bin/broker" --node-id "$node" --data-dir "$work/node$node" \
+        ${place[$node]:-} "$bin/broker" --node-id "${node_ids[$node]:-$node}" --data-dir "$work/node$node" \
             --listen "$address:$port" --internal-listen "$address:$((port + 1))" \
             --http-listen "$address:$((port + 2))" --kafka-listen "$address:$((port + 3))" \
             --web-listen "$address:$((port + 4))" ${optional[@]+"${optional[@]}"} --seeds "${seeds_of[$node]:-$(addresses 1)}" &

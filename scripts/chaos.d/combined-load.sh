@@ -6,6 +6,8 @@
 source "$root/scripts/libraries.d/install.sh"
 source "$root/scripts/chaos.d/combined-store.sh"
 source "$root/scripts/chaos.d/combined-starts.sh"
+source "$root/scripts/chaos.d/combined-copies.sh"
+source "$root/scripts/chaos.d/combined-mirrors.sh"
 
 # How long anything may take that has to happen eventually.
 deadline_s=${CHAOS_DEADLINE_S:-180}
@@ -59,6 +61,13 @@ workload() {
         die "round ${round:-0} (${taken_steps[*]:-setup}) of seed $seed failed at '$*'; see clients/verdict"
 }
 
+# Like `workload`, and appends each node as ID:HOST:PORT.
+about_nodes() {
+    local node list=()
+    for node in "${nodes[@]}"; do list+=("$node:$(host "$node"):$(client_port "$node")"); done
+    workload "$@" "${list[@]}"
+}
+
 stop_combined() {
     local disk
     [ -z "$workload_pid" ] || kill -- "$workload_pid" "-$workload_pid" 2>/dev/null || true
@@ -82,7 +91,7 @@ make_certificate() {
 equip_node() {
     local node=$1 tls=$work/tls disk=$work/node$1
     make_certificate "$tls/$node" -CA "$tls/ca.pem" -CAkey "$tls/ca.key" \
-        -addext basicConstraints=critical,CA:FALSE -addext "subjectAltName=URI:highwater://node/$node"
+        -addext basicConstraints=critical,CA:FALSE -addext "subjectAltName=URI:highwater://node/${node_ids[$node]:-$node}"
     place[$node]+=" env HIGHWATER__INTERNAL_TLS__CA_FILE=$tls/ca.pem"
     place[$node]+=" HIGHWATER__INTERNAL_TLS__CERT_FILE=$tls/$node.pem HIGHWATER__INTERNAL_TLS__KEY_FILE=$tls/$node.key"
     connect_to_store "$node"
@@ -111,17 +120,16 @@ set_founders() {
 
 # Makes the arguments the cluster's nodes, for the faults and for the clients.
 set_nodes() {
-    local node other list=()
+    local node other
     nodes=("$@") count=$# seeds_of=()
     for node in "$@"; do
-        list+=("$node:$(host "$node"):$(client_port "$node")")
         [ "$*" != "${founders[*]}" ] || continue
         # An empty node that is among its own seeds would try to bootstrap a cluster.
         for other in $(others "$node"); do
             seeds_of[$node]+=${seeds_of[$node]:+,}$(host "$other"):$(($(client_port "$other") + 1))
         done
     done
-    workload set_nodes "${list[@]}"
+    about_nodes set_nodes
 }
 
 # Starts an empty cluster whose only user is the operator.
@@ -146,6 +154,7 @@ start_combined() {
     make_certificate "$work/tls/ca"
     start_store
     configure_store "${previous_bin:-$bin}"
+    configure_mirrors "${previous_bin:-$bin}"
     for node in "${nodes[@]}"; do equip_node "$node"; done
     mkfifo "$work/commands" "$work/responses"
     LIBRARY_PYTHON=$library_python PYTHONPATH=$chaos_sources "${client[@]}" "$chaos_installed/python/bin/python" -B -m combined \

@@ -6,7 +6,8 @@
 
 operations=(back_up restore fail_over grow shrink change_settings change_permissions evolve_schema
     add_partitions kill_workers fill_disk clock_behind clock_ahead start_ahead store_down store_hangs
-    read_errors no_permission)
+    read_errors no_permission switch_over migrate roll_back_source copy_cluster copy_starts_first
+    recover_tiered change_filter)
 
 # Sets `choice` to one of the arguments.
 choose() { shift $((RANDOM % $#)); choice=$1; }
@@ -32,6 +33,7 @@ lead_on() {
 roll_to() {
     local node
     configure_store "$1"
+    configure_mirrors "$1"
     for node in "${nodes[@]}"; do
         bin=$1 restart_node "$node"
         wait_healthy "${deadline_s}s"
@@ -107,73 +109,6 @@ restore() {
     mv "$work/backup" "$work/restored-backup"
     wait_healthy "${deadline_s}s"
     workload restored
-}
-
-# --- mirrors
-
-# Runs a command with the standby in the place of the cluster.
-on_standby() {
-    local nodes=("${standby[@]}") count=${#standby[@]}
-    HIGHWATER_API_KEY_FILE=$work/standby.key "$@"
-}
-
-# Sets `recovery_point_ms` from the JSON in `output`; 0 if there is none.
-read_recovery_point() {
-    recovery_point_ms=0
-    if [[ $output =~ \"recovery_point_ms\":\ *([0-9]+) ]]; then recovery_point_ms=${BASH_REMATCH[1]}; fi
-}
-
-# Waits until the standby has everything that is committed now.
-await_recovery_point() {
-    local now_ms deadline=$((SECONDS + deadline_s))
-    now_ms=$(date +%s%3N)
-    until on_standby try_admin mirror describe primary -o json && read_recovery_point && [ "$recovery_point_ms" -gt "$now_ms" ]; do
-        [ "$SECONDS" -lt "$deadline" ] || die "round $round: the recovery point does not advance: $output"
-        sleep 0.5
-    done
-}
-
-# A standby copies the cluster, which is then lost under load. The clients continue on the standby.
-fail_over() {
-    local node key standby=() recovery_point_ms source=HIGHWATER__MIRRORS__SOURCES__PRIMARY_
-    # The two sites take turns, with node IDs from 1 and from 51.
-    for node in "${founders[@]}"; do standby+=($(((node + 50) % 100))); done
-    say "  nodes ${standby[*]} become a standby, and a node of each site is killed during the copy"
-    key=$(cat "$HIGHWATER_API_KEY_FILE")
-    local -x HIGHWATER__MIRRORS__SYNC_INTERVAL_MS=1000 "${source}_SERVERS=$(addresses 3)" \
-        "${source}_SASL_MECHANISM=PLAIN" "${source}"_{,SCHEMAS_}USER=operator "${source}"_{,SCHEMAS_}PASSWORD="$key" \
-        "${source}_SCHEMAS_URL=http://$(addresses 5 | cut -d, -f1)"
-    for node in "${standby[@]}"; do add_machine "$node"; done
-    on_standby bootstrap_cluster
-    on_standby admin mirror create primary --topics '*'
-    on_standby kill_one
-    kill_one
-    await_recovery_point
-    wait_healthy "${deadline_s}s"
-    on_standby wait_healthy "${deadline_s}s"
-    output=$(run_admin export 2>&1 >"$work/export.toml") || die "round $round: broker-cli export: $output"
-    on_standby admin apply "$work/export.toml"
-    workload expect_progress
-    await_recovery_point
-    # The links fail one by one, so that partitions end at different times and transactions are torn.
-    for node in "${standby[@]}"; do
-        block "$node" saddr "${nodes[@]}"
-        sleep 0.7
-    done
-    workload backup_finished
-    lose_cluster
-    for node in "${standby[@]}"; do unblock "$node"; done
-    mv "$work/standby.key" "$HIGHWATER_API_KEY_FILE"
-    set_founders "${standby[@]}"
-    admin mirror failover primary -o json
-    read_recovery_point
-    [ "$recovery_point_ms" -gt 0 ] || die "round $round: the failover has no recovery point: $output"
-    say "  failover to the recovery point $(date -u -d "@$((recovery_point_ms / 1000))" +%T)"
-    admin mirror delete primary
-    # A backup belongs to one cluster.
-    rm -rf "$work/backup"
-    wait_healthy "${deadline_s}s"
-    workload failed_over "$recovery_point_ms"
 }
 
 # --- membership
@@ -252,6 +187,13 @@ add_partitions() {
     say "  topic $choice grows to $total partitions"
     admin topic alter "$choice" --partitions "$total"
     workload operate add_partitions
+}
+
+change_filter() {
+    say "  queue returns gets new filters while its jobs wait"
+    workload operate change_filter
+    workload operate change_filter
+    workload operate change_filter
 }
 
 kill_workers() {

@@ -8,9 +8,11 @@ from combined.ledger import (
     Ledger,
     Position,
     Record,
+    check_filtered,
     check_findings,
     check_outputs,
     check_queue,
+    check_recovery,
     check_whole,
     violation,
 )
@@ -139,6 +141,37 @@ class QueueTest(Case):
     def test_dead_letter_needs_a_rejection_of_its_own(self):
         self.assert_finds(queue("abc", letters="a"), "dead letters exceed their rejections (1): a")
         self.assert_finds(queue("abc", rejected="a", letters="aa"), "dead letters exceed their rejections (1): a")
+
+
+def filtered(handled):
+    """The filter takes north and then south. A and B are published under the first, and C under the second."""
+    events = log(A._replace(key="north-1"), B._replace(key="south-1"), C._replace(key="north-2"))
+    return check_filtered(events, ["north", "south"], {"a": 0, "b": 0, "c": 1}, set(handled))
+
+
+class FilterTest(Case):
+    def test_later_filter_may_take_an_event_from_the_backlog(self):
+        self.assert_finds(filtered("a"))
+        self.assert_finds(filtered("ab"))
+
+    def test_job_that_a_new_filter_discarded_is_found(self):
+        self.assert_finds(filtered("b"), "waiting jobs were lost (1): a@0:0")
+
+    def test_earlier_filter_may_not_take_a_new_event(self):
+        self.assert_finds(filtered("ac"), "events were delivered without matching a filter (1): c@0:2")
+
+
+class RecoveryTest(Case):
+    def test_printed_result_must_match_the_log(self):
+        result = {"partition": 0, "end_offset": 2, "continues_uploads": True}
+        self.assert_finds(check_recovery([result, {"partition": 1, "end_offset": 0}], log(A, B)))
+        self.assert_finds(
+            check_recovery([result], log(A)), "'end_offset' of recovered partition 0 is 2, but should be 1"
+        )
+        self.assert_finds(
+            check_recovery([{"partition": 0, "end_offset": 2}], log(A, B)),
+            "'continues_uploads' of recovered partition 0 is False, but should be True",
+        )
 
 
 class FindingsTest(Case):

@@ -73,3 +73,8 @@ class Clicks(Feature):
         log = logs.read("clicks")
         self.expire()
         return self.ledger.check_kept(log)
+
+    def on_failover(self, recovery_point: float) -> None:
+        super().on_failover(recovery_point)
+        # A switch lifts a limit that would delete events at once.
+        self.set_retention(f"{RETENTION_S}s")

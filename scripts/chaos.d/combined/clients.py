@@ -7,7 +7,7 @@ import random
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from pathlib import Path
 from typing import Any
@@ -47,6 +47,13 @@ class Cluster:
     folder: Path
     # Each node's host and first port.
     nodes: dict[int, tuple[str, int]] = field(default_factory=dict)
+
+    def with_nodes(self, nodes: Sequence[str]) -> "Cluster":
+        """Returns another cluster with the same keys. Takes each node as ID:HOST:PORT."""
+        fields = (it.split(":") for it in nodes)
+        return replace(
+            self, nodes={int(node): (host, int(port)) for node, host, port in fields}
+        )
 
     def addresses(self, port: Port) -> dict[int, str]:
         return {
@@ -173,6 +180,15 @@ class Client:
             to_record(json.loads(it))
             for it in self.run("consume", topic, "-o", "json").splitlines()
         ]
+
+    def partitions(self, topic: str) -> Any:
+        return self.query("topic", "describe", topic)["partitions"]
+
+    def ends(self, topic: str) -> dict[int, int]:
+        ends = {it["partition"]: it["high_watermark"] for it in self.partitions(topic)}
+        if None in ends.values():
+            raise RequestFailed(f"an end offset of {topic} is unknown: {ends}")
+        return ends
 
     def http(
         self, method: str, path: str, body: object = None, node: int | None = None

@@ -69,8 +69,12 @@ class Feature:
         """Returns the commands of processes to keep running. NAME.out collects the output of each."""
         return {}
 
-    def operations(self) -> Mapping[str, Callable[[], None]]:
+    def operations(self) -> Mapping[str, Callable[..., None]]:
         """Returns what a step can call with `workload operate NAME`. Features may share a name."""
+        return {}
+
+    def conditions(self) -> Mapping[str, Callable[..., Iterable[str]]]:
+        """Returns what a step can wait for with `workload expect NAME`. Each yields differences."""
         return {}
 
     def unfinished(self) -> Iterable[str]:

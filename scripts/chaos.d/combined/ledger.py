@@ -7,7 +7,7 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 EXAMPLES_MAX = 5
 
@@ -238,6 +238,50 @@ def check_queue(
                 overtaking.append(it)
             previous[key] = first[it.event.id]
     yield from violation("jobs overtook an earlier one with their key", overtaking)
+
+
+def check_filtered(
+    log: Sequence[Record],
+    prefixes: Sequence[str],
+    published_under: Mapping[str, int],
+    handled: Collection[str],
+) -> Iterator[str]:
+    """Checks a drained queue whose filter has taken each of the key `prefixes` in turn.
+
+    An event is a job if it matched the filter under which it was published. It may become one if it
+    matches a later filter.
+    """
+    since = {it: tuple(prefixes[published_under[it.event.id] :]) for it in log}
+    yield from violation(
+        "waiting jobs were lost",
+        (
+            it
+            for it in log
+            if it.event.key.startswith(since[it][0]) and it.event.id not in handled
+        ),
+    )
+    yield from violation(
+        "events were delivered without matching a filter",
+        (
+            it
+            for it in log
+            if it.event.id in handled and not it.event.key.startswith(since[it])
+        ),
+    )
+
+
+def check_recovery(
+    results: Iterable[Mapping[str, Any]], log: Sequence[Record]
+) -> Iterator[str]:
+    """Compares what `cluster recover` printed for partitions without a replica with their `log`."""
+    ends = {it.position.partition: it.position.offset + 1 for it in log}
+    for it in results:
+        partition, end = it["partition"], ends.get(it["partition"], 0)
+        what = f"of recovered partition {partition}"
+        yield from compare(f"'end_offset' {what}", it["end_offset"], end)
+        yield from compare(
+            f"'continues_uploads' {what}", it.get("continues_uploads", False), end > 0
+        )
 
 
 class Finding(NamedTuple):

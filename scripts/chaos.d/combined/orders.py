@@ -86,8 +86,12 @@ class Orders(Feature):
             for protocol, it in self.client.publishers.items()
         } | {"json": self.place_json}
 
+    def read_all(self) -> None:
+        """Checks the log between quiet points. The producers must be stopped."""
+        self.violations += self.ledger.check_log(self.operator.read("orders"))
+
     def operations(self) -> Mapping[str, Callable[[], None]]:
-        return {"evolve_schema": self.evolve_schema}
+        return {"evolve_schema": self.evolve_schema, "read_orders": self.read_all}
 
     def verify(self, logs: Logs) -> Iterable[str]:
         yield from self.verify_log(logs.read("orders"))

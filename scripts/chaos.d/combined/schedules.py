@@ -178,6 +178,9 @@ class Ticks(Feature):
         for it in self.pending():
             self.client.run("schedule", "cancel", it)
 
+    def operations(self) -> Mapping[str, Callable[[], None]]:
+        return {"cancel_ticks": self.catch_up}
+
     def verify(self, logs: Logs) -> Iterable[str]:
         published: dict[str, list[int]] = {}
         for line in self.operator.run("consume", "ticks", "-o", "json").splitlines():

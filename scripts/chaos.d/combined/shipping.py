@@ -200,13 +200,3 @@ class Shipping(Feature):
         ].split()
         self.history.write_text("".join(f"{it}\n" for it in lines if it in restored))
         self.verified_bytes = 0
-
-    def on_failover(self, recovery_point: float) -> None:
-        """Retries the jobs of waiting letters, since a standby does not know which ones wait."""
-        super().on_failover(recovery_point)
-        lines = self.history.read_text().split()
-        handled = self.finished | {it.removeprefix("id=") for it in lines}
-        letters = {it.event for it in self.operator.read("shipping.dead-letter")}
-        for event, (partition, offset) in self.operator.read("shipments"):
-            if event in letters and event.id not in handled:
-                self.retry({"original_partition": partition, "original_offset": offset})

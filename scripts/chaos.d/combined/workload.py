@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from .archive import Archive
+from .archive import Archive, check_stored
 from .billing import Billing
 from .clicks import Clicks
 from .clients import Client, Cluster, Port, RequestFailed, request, to_finding
@@ -17,6 +17,7 @@ from .feature import Feature, Logs
 from .fees import Fees
 from .labels import Labels
 from .ledger import EXAMPLES_MAX, Finding, check_findings, compare, violation
+from .mirrors import Mirrors
 from .monitoring import Metrics, firing_alerts
 from .orders import Orders
 from .parcels import PythonParcels, TypeScriptParcels
@@ -24,14 +25,26 @@ from .partner import Partner
 from .priority import Priority
 from .profiles import Profiles
 from .reports import Reports
+from .returns import Returns
 from .schedules import Reminders, Renewals, Ticks
 from .shipping import Shipping
 from .tasks import Process, Task
+from .vault import Vault
 
 POLL_INTERVAL_S = 0.25
 CLI_EXIT_UNHEALTHY = 10
 # Depends on the machine's disk, not on the ledger.
 IGNORED_ALERTS = {"HighwaterDiskFullSoon"}
+
+
+def scrape(cluster: Cluster) -> Metrics:
+    addresses = cluster.addresses(Port.METRICS)
+    return Metrics(
+        {
+            node: request(it, "GET", "/metrics", None, {})
+            for node, it in addresses.items()
+        }
+    )
 
 
 class Workload:
@@ -62,8 +75,12 @@ class Workload:
             Clicks(cluster, seed),
             Reports(cluster, seed),
             Partner(cluster, seed),
+            Returns(cluster, seed),
+            Vault(cluster, seed),
             self.archive,
         ]
+        self.mirrors = Mirrors(cluster, seed, self.features)
+        self.features.append(self.mirrors)
         self.producers: list[Task] = []
         self.workers: list[Task] = []
         self.processes: list[Process] = []
@@ -89,34 +106,52 @@ class Workload:
 
     def set_nodes(self, *nodes: str) -> None:
         """Takes each node as ID:HOST:PORT."""
-        self.cluster.nodes = {
-            int(node): (host, int(port))
-            for node, host, port in (it.split(":") for it in nodes)
-        }
+        self.cluster.nodes = self.cluster.with_nodes(nodes).nodes
 
     def create(self) -> None:
         self._add_users()
         for it in self.features:
             it.create()
-        self.baseline = self._scrape()
+        self.baseline = scrape(self.cluster)
 
     def resume(self) -> None:
         for it in self.features:
             self._retry(it.name, it.on_resume)
-        self._start()
+        self.start()
+
+    def start(self) -> None:
+        for it in self.tasks:
+            if not it.thread.is_alive():
+                it.start()
+        self.expect_progress()
 
     def stop(self) -> None:
         self._stop(self.tasks)
         for it in self.features:
             it.client.disconnect()
 
-    def operate(self, name: str) -> None:
+    def drain(self) -> None:
+        """Stops the clients once the workers have finished. Dead letters keep waiting."""
+        self._stop(self.producers)
+        for it in self.features:
+            self._until(it.name, it.unfinished)
+        self.stop()
+
+    def operate(self, name: str, *arguments: str) -> None:
         operations = [
             it.operations()[name] for it in self.features if name in it.operations()
         ]
         assert operations, f"no feature has the operation {name}"
         for operation in operations:
-            operation()
+            operation(*arguments)
+
+    def expect(self, name: str, *arguments: str) -> None:
+        """Waits for a feature's condition, and exits without it, because the step depends on it."""
+        [feature] = (it for it in self.features if name in it.conditions())
+        condition = partial(feature.conditions()[name], *arguments)
+        if not self._until(feature.name, condition):
+            self._report(feature.name, feature.violations[:EXAMPLES_MAX])
+            sys.exit(1)
 
     def kill_workers(self) -> None:
         for it in self.processes:
@@ -133,21 +168,36 @@ class Workload:
         self._add_users()
         for it in self.features:
             self._retry(it.name, partial(it.on_restore, self.backup_started_at))
-        self.baseline = self._scrape()
-        self._start()
+        self.baseline = scrape(self.cluster)
+        self.start()
 
-    def failed_over(self, recovery_point_ms: str) -> None:
-        age_s = time.time() - int(recovery_point_ms) / 1000
+    def switched(self) -> None:
+        age_s = time.time() - self.mirrors.recovery_point_ms / 1000
         recovery_point = time.monotonic() - age_s
         self._add_keys()
         for it in self.features:
             self._retry(it.name, partial(it.on_failover, recovery_point))
-        self.baseline = self._scrape()
-        self._start()
+        self.baseline = scrape(self.cluster)
+        self.start()
 
     def expect_tiering(self) -> None:
         """Waits until some events are only in the object store."""
         self._until(self.archive.name, self.archive.unfinished)
+
+    def expect_uploads(self) -> None:
+        """Waits until orders that are published from now on have moved to the object store."""
+        self._retry(self.archive.name, self.archive.on_resume)
+        self.expect_publishing()
+        self._await_stored(self.operator, "orders")
+
+    def expect_stored(self, topic: str, *nodes: str) -> None:
+        """Waits until the cluster of `nodes` has moved all of `topic` to the object store."""
+        self._await_stored(Client(self.cluster.with_nodes(nodes), "operator"), topic)
+
+    def _await_stored(self, client: Client, topic: str) -> None:
+        ends: dict[int, int] = {}
+        self._retry(self.archive.name, lambda: ends.update(client.ends(topic)))
+        self._until(self.archive.name, partial(check_stored, client, topic, ends))
 
     def expect_progress(self) -> None:
         """Waits until every client has succeeded again, so that no check passes for lack of load."""
@@ -184,13 +234,31 @@ class Workload:
                 yield f"health does not report the {word} of node {node}: {json.dumps(health)}"
                 return
             firing = [
-                it for it in self._alerts(self._scrape()) if it["alertname"] == alert
+                it
+                for it in self._alerts(scrape(self.cluster))
+                if it["alertname"] == alert
             ]
             yield from compare(
                 f"the list of nodes with {alert}",
                 [it.get("instance") for it in firing],
                 [node],
             )
+
+        self._until("monitoring", differences)
+
+    def expect_finding(self, kind: str, alert: str, *nodes: str) -> None:
+        """Waits until each of `nodes` reports a finding of `kind`, and their metrics raise `alert`."""
+        cluster = self.cluster.with_nodes(nodes)
+        client = Client(cluster, "operator")
+
+        def differences() -> Iterable[str]:
+            for node in cluster.nodes:
+                findings = client.http("GET", "/v1/attention", node=node)["findings"]
+                if all(it["kind"] != kind for it in findings):
+                    yield f"node {node} does not report {kind}: {json.dumps(findings)}"
+                    return
+            if all(it["alertname"] != alert for it in self._alerts(scrape(cluster))):
+                yield f"{alert} does not fire"
 
         self._until("monitoring", differences)
 
@@ -247,7 +315,7 @@ class Workload:
             )
 
     def _compare_monitoring(self) -> list[str]:
-        metrics, nodes = self._scrape(), len(self.cluster.nodes)
+        metrics, nodes = scrape(self.cluster), len(self.cluster.nodes)
         health = self._health()
         found = list(violation("health reports problems", health["problems"]))
         found += self._compare_attention(health["attention"])
@@ -300,12 +368,6 @@ class Workload:
                 self.operator.query("user", "key", "add", it.name)["key"]
             )
 
-    def _start(self) -> None:
-        for it in self.tasks:
-            if not it.thread.is_alive():
-                it.start()
-        self.expect_progress()
-
     def _stop(self, tasks: Sequence[Task]) -> None:
         for it in tasks:
             it.stop()
@@ -318,15 +380,6 @@ class Workload:
     def _health(self) -> Any:
         return self.operator.query(
             "cluster", "health", exit_codes=(0, CLI_EXIT_UNHEALTHY)
-        )
-
-    def _scrape(self) -> Metrics:
-        addresses = self.cluster.addresses(Port.METRICS)
-        return Metrics(
-            {
-                node: request(it, "GET", "/metrics", None, {})
-                for node, it in addresses.items()
-            }
         )
 
     def _alerts(self, metrics: Metrics) -> list[dict[str, str]]:

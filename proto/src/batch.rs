@@ -60,8 +60,8 @@ pub use split::BatchPart;
 pub use subset::BatchSubset;
 pub use timestamps::{check_timestamps, stamp_append_time};
 pub use transaction::{
-    MARKER_BATCH_BYTES, MarkerBatch, validate_and_normalize_transactional, validate_transactional,
-    without_transaction,
+    MARKER_BATCH_BYTES, MarkerBatch, gap_marker, validate_and_normalize_transactional,
+    validate_transactional, without_transaction,
 };
 pub use validate::{BatchLimits, ValidateDepth, validate};
 pub use view::{BatchView, Records};

@@ -63,6 +63,18 @@ pub fn without_transaction(batch: Bytes) -> Result<Bytes, BatchError> {
     Ok(copy.into())
 }
 
+/// Returns a marker at the last offset of `batch`, if that has no records. It commits no producer's
+/// transaction, so its only effect is to move a Kafka consumer past those offsets.
+pub fn gap_marker(batch: &[u8]) -> Option<Bytes> {
+    let gap = BatchHeader::read(batch).ok().filter(|header| header.record_count == 0)?;
+    let marker =
+        MarkerBatch { producer_id: -1, producer_epoch: -1, is_commit: true, coordinator_epoch: 0 };
+    let mut marker = Vec::from(marker.encode(gap.max_timestamp_ms));
+    let prefix = header::stamped_prefix(&marker, gap.last_offset(), gap.leader_epoch);
+    marker[..prefix.len()].copy_from_slice(&prefix);
+    Some(marker.into())
+}
+
 /// The contents of a control batch that ends a producer's transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MarkerBatch {

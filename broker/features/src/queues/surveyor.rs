@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_filter::DeliveryFilter;
+use highwater_proto::batch::BatchHeader;
 
 use super::leader::{Leader, Running};
 use super::machine::{Exclusion, Exclusions, Queue, SurveyRequest, Waiting};
@@ -136,6 +137,11 @@ async fn examine(
     for entry in entries {
         if findings.is_full() {
             return Ok(findings);
+        }
+        // Mirrors and restores store a gap as a batch without records.
+        if BatchHeader::read(&entry.payload)?.record_count == 0 {
+            findings.missing_up_to(entry.end_offset());
+            continue;
         }
         if request.filter.is_none() && spared.is_none() {
             findings.missing_up_to(entry.base_offset);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::batch::MessageFormat;
+use highwater_proto::batch::{MessageFormat, gap_marker};
 
 use super::throttle::throttle_time_ms;
 use super::topic_key::{code_of, partition_number, read_topic_name};
@@ -16,6 +16,10 @@ use crate::service::{
 
 /// The first version that identifies topics by ID.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
+/// The first version in which a response ends in a marker instead of an empty batch. After ten
+/// responses with only empty batches, librdkafka reports a message as too large, and KafkaJS never
+/// gets past one. Some clients that use older versions would return a marker as a record.
+const FIRST_GAP_MARKER_VERSION: i16 = 11;
 /// The response size limit, which is Kafka's default.
 pub(super) const BYTES_MAX: u64 = 55 << 20;
 /// The tagged field that reports where the client's log diverges from ours (KIP-595).
@@ -225,7 +229,13 @@ fn write_partition(
     if version >= 11 {
         out.i32(preferred_replica.unwrap_or(-1));
     }
-    let PolledPartition { batches, diverging, .. } = fetched.unwrap_or_default();
+    let PolledPartition { mut batches, diverging, .. } = fetched.unwrap_or_default();
+    if version >= FIRST_GAP_MARKER_VERSION
+        && let Some(last) = batches.last_mut()
+        && let Some(marker) = gap_marker(last)
+    {
+        *last = marker;
+    }
     out.records(batches);
     match diverging {
         Some(EpochEnd { leader_epoch, end_offset }) => out.tagged(DIVERGING_EPOCH_TAG, |out| {

@@ -38,6 +38,10 @@ pub struct ReplicaView {
     pub aborted: AbortedSpan,
     /// The offset after the last appended marker.
     pub markers_end_offset: u64,
+    /// The offset after the batches of a mirror, which stores its source's markers as gaps.
+    pub mirrored_end_offset: u64,
+    /// A mirror is the only writer.
+    pub is_mirroring: bool,
     /// The log state includes at least one queue.
     pub has_queues: bool,
 }
@@ -86,6 +90,9 @@ impl Core {
             committed_index: self.committed,
             aborted: self.derived.transactions.aborted_span(),
             markers_end_offset: self.derived.transactions.markers_end_offset(),
+            mirrored_end_offset: (self.derived.mirror)
+                .map_or(0, |status| status.stopped_at.unwrap_or(log_end_offset)),
+            is_mirroring: self.derived.mirror.is_some_and(MirrorStatus::is_mirroring),
             has_queues: !self.derived.queues.by_id.is_empty(),
         }
     }

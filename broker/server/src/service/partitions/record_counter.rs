@@ -1,8 +1,8 @@
 //! Counts the readable records in a range of a local partition from batch headers, with a bounded
 //! number of reads. Only a compacted batch at the edge of a range is decoded.
 //!
-//! Remote offsets count as records. The exception is a small range that may have markers: otherwise
-//! a reader that has finished an idle partition would seem to lag by its last marker forever.
+//! Remote offsets count as records. The exception is a small range that may have markers or a
+//! mirror's gaps: otherwise a reader that has finished an idle partition would seem to lag forever.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -89,6 +89,8 @@ struct Scanned {
     records_end: Option<u64>,
     /// Whether that is only the end of a compacted batch, which may have lost its last records.
     is_end_estimated: bool,
+    /// The start of the range, or of a batch without records that reaches into it.
+    start: u64,
     /// The first offset that was not examined.
     next_offset: u64,
 }
@@ -102,6 +104,9 @@ impl RecordCounter<'_> {
         // A log can only be read forward, so step back in windows of doubling size.
         let (mut end, mut window) = (range.end, 1_u64);
         while end > range.start {
+            if self.handle.replica_view().is_remote(end.saturating_sub(window).max(range.start)) {
+                window = window.min(SMALL_RANGE_OFFSETS);
+            }
             let start = end.saturating_sub(window).max(range.start);
             let scanned = self.scan(start..end)?;
             if scanned.next_offset < end {
@@ -110,6 +115,7 @@ impl RecordCounter<'_> {
             (end, window) = match scanned.records_end {
                 Some(batch_end) if scanned.is_end_estimated => (batch_end, 1),
                 Some(records_end) => return Ok(records_end),
+                None if scanned.start < start => (scanned.start, 1),
                 None => (start, window.saturating_mul(2)),
             };
         }
@@ -123,6 +129,7 @@ impl RecordCounter<'_> {
             false => self
                 .handle
                 .markers_end_offset()
+                .max(self.handle.replica_view().mirrored_end_offset)
                 .max(self.handle.compacted_end_offset())
                 .min(range.end),
         };
@@ -135,6 +142,7 @@ impl RecordCounter<'_> {
             records: 0,
             records_end: None,
             is_end_estimated: false,
+            start: range.start,
             next_offset: range.start,
         };
         while scanned.next_offset < range.end && self.reads_left > 0 {
@@ -151,6 +159,9 @@ impl RecordCounter<'_> {
                 let offsets = entry.base_offset.max(from)..entry.end_offset().min(range.end);
                 let header = BatchHeader::read(&entry.payload)?;
                 let in_batch = u64::from(header.record_count.unsigned_abs());
+                if in_batch == 0 {
+                    scanned.start = scanned.start.min(entry.base_offset);
+                }
                 let has_gaps = in_batch < entry.end_offset() - entry.base_offset;
                 let is_at_edge = entry.base_offset < from || entry.end_offset() >= range.end;
                 let decoded = match has_gaps && is_at_edge && in_batch > 0 {
@@ -177,9 +188,8 @@ impl RecordCounter<'_> {
     fn read(&mut self, range: Range<u64>) -> Result<Option<Visible>, BrokerError> {
         let (from, offsets, view) =
             (range.start, range.end - range.start, self.handle.replica_view());
-        if view.is_remote(from)
-            && (offsets > SMALL_RANGE_OFFSETS || from >= view.markers_end_offset)
-        {
+        let gaps_end = view.markers_end_offset.max(view.mirrored_end_offset);
+        if view.is_remote(from) && (offsets > SMALL_RANGE_OFFSETS || from >= gaps_end) {
             return Ok(None);
         }
         let bytes_max = if offsets == 1 { 1 } else { READ_BYTES };

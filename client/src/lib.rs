@@ -111,6 +111,7 @@ mod operate;
 mod producer;
 pub mod queue;
 mod record;
+mod recovery;
 mod refresher;
 mod registry;
 pub mod remote;
@@ -131,7 +132,7 @@ pub use access::{ApiKey, Auth, Explanation, NewApiKey, Quota, Right, User};
 pub use acl::{Acl, AclCheck, AclDecision, AclOperation, AclResourceType};
 pub use admin::Admin;
 pub use backlog::{Backlog, BlockingTransaction};
-pub use backup::{PartitionCut, RestoreSize};
+pub use backup::{BackupVisibility, PartitionCut, RestoreSize};
 pub use breaker::{BreakerPolicy, BreakerState};
 pub use client::Client;
 pub use config::{ClientBuilder, DEFAULT_PORT, RetryPolicy, SERVERS_VARIABLE};
@@ -153,7 +154,9 @@ pub use highwater_proto::deletion::Deletion;
 pub use highwater_proto::isolation::Isolation;
 /// Shared with `broker-cli`, which does not depend on `highwater-proto`.
 #[doc(hidden)]
-pub use highwater_proto::{bounded, duration, escape, pem, quantity, timestamp, typed, views};
+pub use highwater_proto::{
+    bounded, duration, escape, pem, quantity, timestamp, topic_patterns, typed, views,
+};
 pub use operate::{
     Copies, FeatureLevelChange, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy,
 };
@@ -161,6 +164,7 @@ pub use producer::{
     ConditionalSend, FenceClaim, PendingSchedule, Producer, ProducerBuilder, Ticket,
 };
 pub use record::{Ack, Acks, Compression, Event, Header, Record};
+pub use recovery::{RecoveryPlan, UnknownUploads, UploadedCopy, UploadsChoice};
 pub use registry::{Instance, Instances, NewInstance, Registration, Registry};
 pub use schedule::{
     NewSchedule, PublishTime, Recurrence, Schedule, ScheduleFilter, SchedulePage, ScheduleState,

@@ -37,6 +37,8 @@ pub mod schema;
 pub mod stall;
 #[doc(hidden)]
 pub mod timestamp;
+#[doc(hidden)]
+pub mod topic_patterns;
 pub mod transaction;
 pub mod typed;
 pub mod views;

@@ -1,12 +1,15 @@
 //! Predicts whether clients will accept the broker's certificate, and suggests fixes.
 //!
 //! The checks are those of the Rust client's verifier. They produce only warnings, because other
-//! clients may be more lenient.
+//! clients may be more lenient. The same advice applies if a mirror rejects its source's certificate.
 
+use rustls::CertificateError;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls;
 use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
+
+const NO_ALTERNATIVE_NAME: &str = "has no subject alternative name, and clients ignore the common name: issue it with subjectAltName=DNS:HOST or IP:ADDRESS";
 
 /// A host that is advertised to clients, with the configuration key that sets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,9 +46,7 @@ pub(super) fn rejection_reasons(
         let Ok(name) = ServerName::try_from(host.as_str()) else { continue };
         match parsed.verify_is_valid_for_subject_name(&name) {
             Err(Error::CertNotValidForName(names)) if names.presented.is_empty() => {
-                reasons.push(
-                    "has no subject alternative name, and clients ignore the common name: issue it with subjectAltName=DNS:HOST or IP:ADDRESS".to_owned(),
-                );
+                reasons.push(NO_ALTERNATIVE_NAME.to_owned());
                 break;
             }
             Err(_) => reasons.push(format!(
@@ -55,6 +56,24 @@ pub(super) fn rejection_reasons(
         }
     }
     reasons
+}
+
+/// Explains a failed handshake, if the server's certificate has to be issued differently. The result
+/// completes a sentence that starts with the certificate.
+pub(crate) fn explain_rejection(error: &rustls::Error) -> Option<String> {
+    let rustls::Error::InvalidCertificate(error) = error else { return None };
+    match error {
+        CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
+            Some(NO_ALTERNATIVE_NAME.to_owned())
+        }
+        CertificateError::Other(other) => match other.0.downcast_ref::<Error>()? {
+            error @ (Error::UnsupportedCertVersion | Error::CaUsedAsEndEntity) => {
+                Some(describe_error(error))
+            }
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 /// Describes a problem that does not depend on the host name.
@@ -79,6 +98,36 @@ mod tests {
 
     fn advertised(host: &str) -> AdvertisedHost {
         AdvertisedHost { host: host.to_owned(), key: "listen.advertise".to_owned() }
+    }
+
+    /// Returns what a client explains about a self-signed certificate for `localhost`.
+    fn explanation(names: Vec<String>, version: u8) -> Option<String> {
+        use rustls::client::danger::ServerCertVerifier;
+        /// The DER encoding of the field `version`, without its value.
+        const VERSION_FIELD: [u8; 4] = [0xa0, 3, 2, 1];
+        let mut params = CertificateParams::new(names).unwrap();
+        params.distinguished_name.push(rcgen::DnType::CommonName, "localhost");
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(certificate.der().clone()).unwrap();
+        let mut der = certificate.der().to_vec();
+        let field = der.windows(4).position(|bytes| bytes == VERSION_FIELD).unwrap();
+        der[field + 4] = version - 1;
+        let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(
+            roots.into(),
+            ring::default_provider().into(),
+        );
+        let (name, now) = (ServerName::try_from("localhost").unwrap(), UnixTime::now());
+        let verified =
+            verifier.build().unwrap().verify_server_cert(&der.into(), &[], &name, &[], now);
+        explain_rejection(&verified.unwrap_err())
+    }
+
+    #[test]
+    fn old_certificate_of_a_server_is_explained() {
+        assert!(explanation(Vec::new(), 1).unwrap().contains("not an X.509 version 3"));
+        assert_eq!(explanation(Vec::new(), 3).unwrap(), NO_ALTERNATIVE_NAME);
+        assert_eq!(explanation(vec!["other".to_owned()], 3), None);
     }
 
     fn reasons_for(hosts: &[&str], change: impl FnOnce(&mut CertificateParams)) -> String {

@@ -17,6 +17,7 @@ mod tls;
 pub(crate) mod url;
 mod wire;
 
+pub(crate) use certificate_check::explain_rejection;
 pub(crate) use clients::{ClientIdentity, ClientListing, ConnectedClients};
 pub(crate) use connection_limiter::{ConnectionLimiter, ConnectionPermit};
 pub(crate) use connection_slots::{ConnectionCounts, ConnectionSlot};

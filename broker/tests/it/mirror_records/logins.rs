@@ -77,7 +77,7 @@ async fn each_mistake_in_a_sources_settings_is_explained() {
         ("ca", source.with(|it| it.ca_file = Some(other_ca)), "ca_file"),
         ("certificate", source.with(|it| (it.cert_file, it.key_file) = (None, None)), "TLS"),
         ("plaintext", source_at(address, |_| {}), "TLS"),
-        ("version", source_at(old.address(), |_| {}), "Kafka 3.1 or later"),
+        ("version", source_at(old.address(), |_| {}), "Fetch version 13 (only 0 to 12)"),
     ];
     let standby = Standby::start(mistakes.clone().map(|(name, source, _)| (name, source))).await;
     for (name, _, expected) in mistakes {

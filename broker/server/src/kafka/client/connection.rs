@@ -156,16 +156,30 @@ impl Connection {
         }
     }
 
+    /// Fails unless the broker supports `api`. The error lists all that it lacks.
     pub(super) fn check_supports(&self, api: Api) -> SourceResult<()> {
-        let Api { name, key, version, .. } = api;
-        if self.versions.iter().any(|(known, range)| *known == key && range.contains(&version)) {
-            return Ok(());
-        }
+        let Some(first) = self.describe_lack(api) else { return Ok(()) };
+        let others = requests::REQUIRED.into_iter().filter(|other| other.key != api.key);
+        let lacks: Vec<String> =
+            [first].into_iter().chain(others.filter_map(|it| self.describe_lack(it))).collect();
         let message = format!(
-            "{} does not support {name} version {version}; a source needs Kafka 3.1 or later",
-            self.address
+            "{} does not support {}; a source needs the API versions of Kafka 3.1 or later, so upgrade it, or copy its topics with MirrorMaker 2",
+            self.address,
+            lacks.join(", ")
         );
         Err(SourceError::new(Kind::Unsupported, message))
+    }
+
+    fn describe_lack(&self, Api { name, key, version, .. }: Api) -> Option<String> {
+        match self.versions.iter().find(|(known, _)| *known == key) {
+            Some((_, range)) if range.contains(&version) => None,
+            Some((_, range)) => Some(format!(
+                "{name} version {version} (only {} to {})",
+                range.start(),
+                range.end()
+            )),
+            None => Some(format!("{name} version {version}")),
+        }
     }
 
     pub(super) async fn call<T>(

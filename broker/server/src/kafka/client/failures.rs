@@ -8,6 +8,7 @@ use tokio_rustls::rustls;
 
 use crate::kafka::errors;
 use crate::mirrors::source::{SourceError, SourceErrorKind as Kind};
+use crate::net::explain_rejection;
 
 const UNKNOWN_LEADER_EPOCH: i16 = 75;
 const OFFSET_NOT_AVAILABLE: i16 = 78;
@@ -67,8 +68,11 @@ pub(super) fn unreachable(address: &str, why: impl Display) -> SourceError {
 
 pub(super) fn from_io(address: &str, error: &io::Error) -> SourceError {
     if let Some(tls) = error.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>()) {
-        let why = one_line(&tls.to_string());
-        let message = format!("TLS with {address} failed: {why}; check tls, ca_file and cert_file");
+        let why = match explain_rejection(tls) {
+            Some(predicate) => format!("its certificate {predicate}"),
+            None => format!("{}; check tls, ca_file and cert_file", one_line(&tls.to_string())),
+        };
+        let message = format!("TLS with {address} failed: {why}");
         return SourceError::new(Kind::Authentication, message);
     }
     match error.kind() {

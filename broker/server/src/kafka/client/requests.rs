@@ -41,6 +41,16 @@ const fn handshake(name: &'static str, key: i16, version: i16) -> Api {
 }
 
 pub(super) const FETCH: Api = api("Fetch", 1, 13);
+const METADATA: Api = api("Metadata", 3, 12);
+const LIST_OFFSETS: Api = api("ListOffsets", 2, 6);
+const DESCRIBE_CONFIGS: Api = api("DescribeConfigs", 32, 4);
+const LIST_GROUPS: Api = api("ListGroups", 16, 4);
+const FIND_COORDINATOR: Api = api("FindCoordinator", 10, 4);
+const OFFSET_FETCH: Api = api("OffsetFetch", 9, 8);
+
+/// The APIs without which a mirror cannot be promoted.
+pub(super) const REQUIRED: [Api; 7] =
+    [FETCH, METADATA, LIST_OFFSETS, DESCRIBE_CONFIGS, LIST_GROUPS, FIND_COORDINATOR, OFFSET_FETCH];
 
 /// An encoded request. It is not `Debug`, because it may hold a password.
 pub(super) struct Request {
@@ -90,7 +100,7 @@ pub(super) fn sasl_authenticate(token: &str) -> Request {
 }
 
 pub(super) fn metadata(topics: Option<&[String]>) -> Request {
-    Request::new(api("Metadata", 3, 12), |out| {
+    Request::new(METADATA, |out| {
         match topics {
             Some(topics) => out.list(topics, |out, name| {
                 out.uuid(Uuid::nil());
@@ -106,7 +116,7 @@ pub(super) fn metadata(topics: Option<&[String]>) -> Request {
 }
 
 pub(super) fn describe_configs(topics: &[String]) -> Request {
-    Request::new(api("DescribeConfigs", 32, 4), |out| {
+    Request::new(DESCRIBE_CONFIGS, |out| {
         out.list(topics, |out, name| {
             out.i8(TOPIC_RESOURCE);
             out.string(name);
@@ -147,7 +157,7 @@ pub(super) fn list_offsets(partitions: &[(TopicPartition, i32)], bound: LogBound
         LogBound::Stable => (READ_COMMITTED, LATEST_TIMESTAMP),
         LogBound::HighWatermark => (READ_UNCOMMITTED, LATEST_TIMESTAMP),
     };
-    Request::new(api("ListOffsets", 2, 6), |out| {
+    Request::new(LIST_OFFSETS, |out| {
         out.i32(CONSUMER_REPLICA_ID);
         out.i8(isolation);
         write_by_name(
@@ -179,11 +189,11 @@ pub(super) fn offset_for_leader_epoch(queries: &[EpochQuery]) -> Request {
 
 pub(super) fn list_groups(state: Option<&str>) -> Request {
     let states_filter = Vec::from_iter(state);
-    Request::new(api("ListGroups", 16, 4), |out| out.list(states_filter, Writer::string))
+    Request::new(LIST_GROUPS, |out| out.list(states_filter, Writer::string))
 }
 
 pub(super) fn find_coordinators(groups: &[String]) -> Request {
-    Request::new(api("FindCoordinator", 10, 4), |out| {
+    Request::new(FIND_COORDINATOR, |out| {
         out.i8(GROUP_KEY_TYPE);
         out.list(groups, |out, name| out.string(name));
     })
@@ -198,7 +208,7 @@ fn write_groups_with_all_topics(out: &mut Writer, groups: &[String]) {
 }
 
 pub(super) fn offset_fetch(groups: &[String], require_stable: bool) -> Request {
-    Request::new(api("OffsetFetch", 9, 8), |out| {
+    Request::new(OFFSET_FETCH, |out| {
         write_groups_with_all_topics(out, groups);
         out.boolean(require_stable);
     })

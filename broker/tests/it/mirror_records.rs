@@ -1,5 +1,6 @@
 //! How mirrors reach their sources, and copy records from sources that fail or misbehave.
 
+mod gaps;
 mod logins;
 mod scripted;
 
@@ -32,6 +33,7 @@ struct Standby {
 impl Standby {
     async fn start(sources: impl IntoIterator<Item = (&'static str, MirrorSource)>) -> Self {
         let broker = TestBroker::start_with(|config| {
+            config.kafka.listen = Some("127.0.0.1:0".into());
             config.mirrors.sync_interval_ms = 100;
             config
                 .mirrors
@@ -128,6 +130,18 @@ async fn unclean_election_fails_the_topic_even_if_the_new_log_is_longer() {
 #[tokio::test]
 async fn truncation_without_an_election_fails_the_topic() {
     assert_fails_and_keeps_the_copy("truncated to offset 2", |log| log.batches.truncate(1)).await;
+}
+
+#[tokio::test]
+async fn rollback_fails_the_topic_although_the_epoch_repeats() {
+    for new_values in [&["x"][..], &["x", "y"]] {
+        assert_fails_and_keeps_the_copy("differs from the copy at offset 2", |log| {
+            log.restarts += 1;
+            log.batches.pop();
+            log.publish(new_values);
+        })
+        .await;
+    }
 }
 
 /// nats-io/nats-server#8346: a mirror reported no lag after its source was re-created.

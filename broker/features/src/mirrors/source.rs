@@ -4,13 +4,14 @@
 //! Every call has a timeout and returns bounded data. The caller retries. Names and other text come
 //! from the source, and are untrusted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::future::BoxFuture;
+use highwater_proto::internal::SourceInventory;
 
 /// The ID of one of the source's brokers.
 pub type BrokerId = i32;
@@ -95,6 +96,12 @@ pub trait SourceCluster: Send + Sync + Debug {
     /// Lists the native queues of a Highwater source. Versions without mirrors list none.
     fn queues(&self) -> SourceCall<'_, Vec<String>>;
 
+    /// Reads a part of a Highwater source's own state. Kafka has none, and Highwater reports it only
+    /// from feature level 8 on.
+    fn inventory(&self, _part: InventoryPart) -> SourceCall<'_, Option<SourceInventory>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// Returns the committed offsets of each consumer group, in the order of `groups`. An offset of
     /// an unfinished transaction is ignored, or fails its group if `require_stable` is set.
     fn committed_offsets<'a>(
@@ -102,6 +109,16 @@ pub trait SourceCluster: Send + Sync + Debug {
         groups: &'a [String],
         require_stable: bool,
     ) -> SourceCall<'a, Vec<SourceResult<Vec<GroupOffset>>>>;
+
+    /// Like [`Self::committed_offsets`] with `require_stable`, but only an unfinished transaction's
+    /// offset in one of `topics` need fail its group.
+    fn stable_offsets<'a>(
+        &'a self,
+        groups: &'a [String],
+        _topics: &'a BTreeSet<String>,
+    ) -> SourceCall<'a, Vec<SourceResult<Vec<GroupOffset>>>> {
+        self.committed_offsets(groups, true)
+    }
 
     /// Returns the start offsets of each share group, in the order of `groups`.
     fn share_offsets<'a>(
@@ -145,6 +162,13 @@ pub struct SourceSetting {
     pub is_default: bool,
     /// Whether the value is set on the topic itself, as opposed to its brokers.
     pub is_topic_override: bool,
+}
+
+/// What to read of a [`SourceInventory`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InventoryPart {
+    Letters,
+    Schedules,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use highwater_proto::batch::{BatchHeader, stamped_prefix};
+use highwater_proto::batch::{BatchHeader, gap, stamped_prefix};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -54,6 +54,8 @@ pub(super) struct Script {
     pub(super) epoch: i32,
     pub(super) start: i64,
     pub(super) batches: Vec<(BatchHeader, Vec<u8>)>,
+    /// A change ends all connections.
+    pub(super) restarts: u32,
     /// Brokers report the versions of Kafka 3.0.
     pub(super) is_old: bool,
     pub(super) session_lifetime_ms: i64,
@@ -73,6 +75,14 @@ impl Script {
     /// Appends a batch of an idempotent producer.
     pub(super) fn publish(&mut self, values: &[&str]) {
         let mut batch = batch_of(values, Some((1, self.end().try_into().unwrap()))).to_vec();
+        let prefix = stamped_prefix(&batch, self.end(), self.epoch);
+        batch[..prefix.len()].copy_from_slice(&prefix);
+        self.batches.push((BatchHeader::read(&batch).unwrap(), batch));
+    }
+
+    /// Appends offsets without records, as the compaction of a whole batch leaves them.
+    pub(super) fn publish_gap(&mut self, offsets: u32) {
+        let mut batch = gap(offsets).to_vec();
         let prefix = stamped_prefix(&batch, self.end(), self.epoch);
         batch[..prefix.len()].copy_from_slice(&prefix);
         self.batches.push((BatchHeader::read(&batch).unwrap(), batch));
@@ -216,14 +226,15 @@ impl ScriptedKafka {
     }
 }
 
-/// Serves a connection until it closes, or another cluster takes the address.
+/// Serves a connection until it closes, the brokers restart, or another cluster takes the address.
 async fn serve(
     script: Arc<Mutex<Script>>,
     broker: i32,
     mut stream: TcpStream,
 ) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
-    let (cluster, mut logins) = (script.lock().cluster, 0);
+    let process = |script: &Script| (script.cluster, script.restarts);
+    let (first_process, mut logins) = (process(&script.lock()), 0);
     loop {
         let mut frame = vec![0; stream.read_u32().await? as usize];
         stream.read_exact(&mut frame).await?;
@@ -239,7 +250,7 @@ async fn serve(
         logins += u32::from(key == ApiKey::SaslAuthenticate);
         let response = {
             let mut script = script.lock();
-            if script.cluster != cluster {
+            if process(&script) != first_process {
                 return Ok(());
             }
             script.logins_max = script.logins_max.max(logins);

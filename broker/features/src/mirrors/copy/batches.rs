@@ -14,7 +14,7 @@ use crate::mirrors::source::Fetched;
 pub(super) struct SourceBatch {
     pub(super) offsets: Range<u64>,
     pub(super) source_epoch: i32,
-    /// Whether the source has removed some of its records.
+    /// Whether the source may have removed some of its records.
     pub(super) is_incomplete: bool,
     /// What to append. `None` for a marker, an aborted batch, or a batch without records.
     pub(super) records: Option<(Bytes, BatchHeader)>,
@@ -53,7 +53,7 @@ impl SourceBatches {
                 return Ok(Some(SourceBatch {
                     offsets: start.max(from)..end,
                     source_epoch: header.leader_epoch,
-                    is_incomplete: header.record_count.unsigned_abs() < header.offset_span(),
+                    is_incomplete: is_incomplete(&header),
                     records,
                 }));
             }
@@ -84,6 +84,27 @@ impl SourceBatches {
         }
         !(header.is_transactional() && self.aborting.contains(&header.producer_id))
     }
+}
+
+/// Whether any offset from `from` to the last batch in `records` has lost its record. It reads only
+/// the headers.
+pub(super) fn has_missing_records(mut records: &[u8], mut from: u64) -> bool {
+    while let Ok(header) = BatchHeader::read(records)
+        && let Ok(offsets) = offsets_of(&header)
+        && let Some(rest) = records.get(header.total_bytes()..)
+    {
+        if offsets.end > from && (offsets.start > from || is_incomplete(&header)) {
+            return true;
+        }
+        (records, from) = (rest, from.max(offsets.end));
+    }
+    false
+}
+
+/// A marker without a producer stands for an empty batch ([`batch::gap_marker`]).
+fn is_incomplete(header: &BatchHeader) -> bool {
+    header.record_count.unsigned_abs() < header.offset_span()
+        || (header.is_control() && !header.is_idempotent())
 }
 
 fn offsets_of(header: &BatchHeader) -> Result<Range<u64>, BatchError> {

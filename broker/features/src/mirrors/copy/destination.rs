@@ -28,8 +28,11 @@ pub(super) struct Destination {
 struct State {
     is_retired: bool,
     delete_retention_ms: Option<u64>,
+    /// The highest ticket with which a comparison was requested.
+    ticket: u64,
     progress: Progress,
-    reported_at: Duration,
+    /// When the offsets in `progress` were requested.
+    fetched_at: Duration,
     /// Why the latest write failed. A successful fetch does not clear it.
     write_problem: Option<String>,
 }
@@ -77,23 +80,32 @@ impl Destination {
         self.state.lock().delete_retention_ms = delete_retention_ms;
     }
 
+    pub(super) fn ticket(&self) -> u64 {
+        self.state.lock().ticket
+    }
+
+    pub(super) fn request_comparison(&self, ticket: u64) {
+        let mut state = self.state.lock();
+        state.ticket = state.ticket.max(ticket);
+    }
+
     pub(super) fn progress(&self, now: Duration) -> Progress {
         let end = self.handle.high_watermark();
         let state = self.state.lock();
         let mut progress = state.progress.clone();
         // A quota can delay fetches for longer, and an old watermark still proves a backlog.
         let is_behind = progress.source_high_watermark > Some(end);
-        if !is_behind && now.saturating_sub(state.reported_at) > OFFSETS_AGE_MAX {
+        if !is_behind && now.saturating_sub(state.fetched_at) > OFFSETS_AGE_MAX {
             progress.forget_offsets();
         }
         Progress { problem: state.write_problem.clone().or(progress.problem), ..progress }
     }
 
-    pub(super) fn report(&self, progress: Progress, now: Duration) {
+    pub(super) fn report(&self, progress: Progress, fetched_at: Duration) {
         progress.check_invariants();
         let mut state = self.state.lock();
         if state.progress.failure.is_none() {
-            (state.progress, state.reported_at) = (progress, now);
+            (state.progress, state.fetched_at) = (progress, fetched_at);
         }
     }
 

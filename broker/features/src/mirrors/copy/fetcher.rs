@@ -2,12 +2,14 @@
 //!
 //! The next fetch starts as soon as a response is validated, while its batches are being committed.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::appends::AppendUnit;
+use super::pace::Pace;
 use super::partition::STEP_WRITES_MAX;
 use super::router::{Context, Route};
 use super::slots::{self, Exchange, Slot};
@@ -31,6 +33,9 @@ const LONG_POLL: Duration = Duration::from_millis(500);
 const SHORT_WAIT: Duration = Duration::from_millis(10);
 const SMALL_RESPONSE_BYTES_MAX: usize = 64 << 10;
 
+/// The partitions of a response, by the index of their slots.
+type Results = Vec<(usize, SourceResult<Fetched>)>;
+
 pub(super) struct Fetcher {
     context: Arc<Context>,
     broker: BrokerId,
@@ -38,6 +43,7 @@ pub(super) struct Fetcher {
     slots: Vec<Slot>,
     in_flight: Arc<Semaphore>,
     fetch_bytes: usize,
+    pace: Pace,
     backoff: Backoff,
 }
 
@@ -55,6 +61,7 @@ impl Fetcher {
             slots: Vec::new(),
             in_flight: Arc::new(Semaphore::new(RESPONSES_IN_FLIGHT_MAX)),
             fetch_bytes: FETCH_BYTES_MAX,
+            pace: Pace::default(),
             backoff: BACKOFF,
         }
     }
@@ -155,7 +162,8 @@ impl Fetcher {
                     offset,
                 })
             });
-        let is_joining = self.slots.iter().any(Slot::is_opening);
+        let sent_at = self.now();
+        let is_joining = self.slots.iter().any(|slot| slot.is_joining(sent_at));
         if partitions.is_empty() {
             tokio::time::sleep(if is_joining { SHORT_WAIT } else { BACKOFF.delay_after(1) }).await;
             return Ok(());
@@ -163,7 +171,7 @@ impl Fetcher {
         let request = FetchRequest {
             partitions,
             wait: if is_joining { SHORT_WAIT } else { LONG_POLL },
-            bytes_max: self.fetch_bytes,
+            bytes_max: self.fetch_bytes.min(self.pace.bytes_max()),
             partition_bytes_max: FETCH_BYTES_MAX,
         };
         let sent_ms = self.context.copier.clock.wall_ms();
@@ -176,11 +184,16 @@ impl Fetcher {
         let record_bytes: usize = results.iter().flatten().map(|it| it.records.len()).sum();
         let exchange = Exchange {
             sent_ms,
+            sent_at,
             received_ms: self.context.copier.clock.wall_ms(),
             received_at: self.now(),
-            is_large: record_bytes > SMALL_RESPONSE_BYTES_MAX,
+            is_large: record_bytes > SMALL_RESPONSE_BYTES_MAX.min(request.bytes_max / 2),
         };
-        let unit = self.validate(exchange, indexes, results).await?;
+        self.pace.on_response(bytes, results.is_empty(), exchange.received_at);
+        let mut results: Results = indexes.into_iter().zip(results).collect();
+        self.read_settings(exchange, &mut results).await;
+        self.drop_moved(&mut results);
+        let unit = self.validate(exchange, results).await?;
         let bytes_per_write = bytes.checked_div(unit.writes());
         if let Some(bytes_per_write) = bytes_per_write {
             let fitting = bytes_per_write.saturating_mul(STEP_WRITES_MAX / 2);
@@ -193,21 +206,61 @@ impl Fetcher {
         Ok(())
     }
 
+    /// Reads the current settings of the topics whose responses may lack a tombstone. Those of the
+    /// copy date from before it fell behind. A response fails if they cannot be read.
+    async fn read_settings(&mut self, exchange: Exchange, results: &mut Results) {
+        let Exchange { received_ms, received_at, .. } = exchange;
+        let mut by_topic: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (position, (index, result)) in results.iter().enumerate() {
+            let slot = &self.slots[*index];
+            if result.as_ref().is_ok_and(|fetched| slot.needs_settings(fetched, received_ms)) {
+                let name = slot.route.destination.topic.name.clone();
+                by_topic.entry(name).or_default().push(position);
+            }
+        }
+        if by_topic.is_empty() {
+            return;
+        }
+        let names: Vec<String> = by_topic.keys().cloned().collect();
+        let configs = self.context.source.topic_configs(&names).await;
+        let configs = configs.unwrap_or_else(|error| vec![Err(error); names.len()]);
+        debug_assert_eq!(configs.len(), names.len());
+        for (positions, config) in by_topic.into_values().zip(configs) {
+            for position in positions {
+                let (index, result) = &mut results[position];
+                match &config {
+                    Ok(settings) => self.slots[*index].update(&self.context, received_at, |copy| {
+                        copy.on_settings(settings, received_ms);
+                    }),
+                    Err(error) => {
+                        let why = error.message.clone();
+                        *result = Err(SourceError::new(SourceErrorKind::Unavailable, why));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Drops the partitions that have moved to another fetcher during the fetch. That one may already
+    /// have compared the copy with the source, and must be its only writer from then on.
+    fn drop_moved(&self, results: &mut Results) {
+        if self.routes.has_changed().unwrap_or(true) {
+            let group = |route: &Route| route.destination.handle.group();
+            let routed: BTreeSet<_> = self.routes.borrow().iter().map(group).collect();
+            results.retain(|(index, _)| routed.contains(&group(&self.slots[*index].route)));
+        }
+    }
+
     /// Runs the state machines. Records may need decompression, which has its own threads.
-    async fn validate(
-        &mut self,
-        exchange: Exchange,
-        indexes: Vec<usize>,
-        results: Vec<SourceResult<Fetched>>,
-    ) -> SourceResult<AppendUnit> {
-        if results.iter().flatten().all(|fetched| fetched.records.is_empty()) {
-            return Ok(plan_writes(&self.context, &mut self.slots, exchange, indexes, results));
+    async fn validate(&mut self, exchange: Exchange, results: Results) -> SourceResult<AppendUnit> {
+        if results.iter().flat_map(|(_, result)| result).all(|it| it.records.is_empty()) {
+            return Ok(plan_writes(&self.context, &mut self.slots, exchange, results));
         }
         let partition = self.slots[0].route.destination.handle.clone();
         let (context, mut slots) = (Arc::clone(&self.context), std::mem::take(&mut self.slots));
         let (sender, mut planned) = oneshot::channel();
         let plan = move || {
-            let unit = plan_writes(&context, &mut slots, exchange, indexes, results);
+            let unit = plan_writes(&context, &mut slots, exchange, results);
             _ = sender.send((unit, slots));
         };
         let Context { copier, mirror, .. } = &*self.context;
@@ -238,11 +291,10 @@ fn plan_writes(
     context: &Context,
     slots: &mut [Slot],
     exchange: Exchange,
-    indexes: Vec<usize>,
-    results: Vec<SourceResult<Fetched>>,
+    results: Results,
 ) -> AppendUnit {
     let mut unit = AppendUnit::default();
-    for (index, mut result) in indexes.into_iter().zip(results) {
+    for (index, mut result) in results {
         if let Ok(fetched) = &mut result
             && unit.writes() >= STEP_WRITES_MAX
         {

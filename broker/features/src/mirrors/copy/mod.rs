@@ -10,12 +10,15 @@
 
 mod appends;
 mod batches;
+mod comparison;
 mod destination;
 mod fetcher;
 pub(super) mod host;
+mod pace;
 mod partition;
 mod router;
 mod slots;
+mod tail;
 #[cfg(test)]
 mod tests;
 
@@ -23,12 +26,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::internal::MirrorPartitionReport;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use self::destination::Destination;
 use self::host::{Host, NodeHost};
 pub use self::partition::{Need, PartitionCopy, Progress, Step};
+pub use self::tail::Tail;
 use super::source::Sources;
 use crate::backoff::Backoff;
 use crate::cluster::{GroupId, MirrorView, MirroredTopic, Node};
@@ -98,6 +103,14 @@ impl Copier {
         destination.is_active().then(|| destination.progress(self.clock.monotonic()))
     }
 
+    /// Compares a partition's last records with the source again, unless that has begun for this
+    /// ticket or a higher one. [`is_compared`] tells from a later report whether they are equal.
+    pub fn compare(&self, group: GroupId, ticket: u64) {
+        if let Some(destination) = self.destinations.lock().get(&group) {
+            destination.request_comparison(ticket);
+        }
+    }
+
     /// Copies these partitions from now on, and retires the others.
     pub(super) fn update(self: &Arc<Self>, partitions: Vec<LedPartition>) {
         let mut old = self.destinations.lock().clone();
@@ -153,6 +166,14 @@ impl Copier {
         }
         assert!(unrouted.is_empty(), "partitions without a router: {:?}", unrouted.keys());
     }
+}
+
+/// Whether a report has offsets of the source that were read after the comparison for `ticket` found
+/// the copy equal. A leader of a version that cannot compare is only required to have offsets.
+pub fn is_compared(report: &MirrorPartitionReport, ticket: u64) -> bool {
+    report.failure.is_none()
+        && report.source_end_offset.is_some()
+        && report.compared_ticket.is_none_or(|compared| compared >= ticket)
 }
 
 /// Sends each task its work. It starts the tasks of new keys, and ends those without work.

@@ -6,8 +6,12 @@
 use bytes::Bytes;
 use highwater_proto::batch::{self, BatchHeader};
 
-use super::batches::{SourceBatch, SourceBatches};
-use crate::mirrors::source::{Fetched, SourceEpochEnd, SourceError, SourceErrorKind, SourceResult};
+use super::batches::{SourceBatch, SourceBatches, has_missing_records};
+use super::comparison::{Comparison, Outcome};
+use super::tail::Tail;
+use crate::mirrors::source::{
+    Fetched, SourceEpochEnd, SourceError, SourceErrorKind, SourceResult, SourceSetting,
+};
 use crate::replica::{MirrorAppend, MirrorPosition, MirrorProgress};
 
 const NO_EPOCH: i32 = -1;
@@ -18,6 +22,10 @@ const STEP_OFFSETS_MAX: u64 = 64 * GAP_OFFSETS_MAX as u64;
 pub(super) const STEP_WRITES_MAX: usize = 16_384;
 /// A shorter delay than this is not a stall, whatever `delete.retention.ms` is.
 const STALL_MS_MIN: i64 = 10_000;
+/// How far the stored time of catching up may trail. Any topic may become compacted at the source.
+const CAUGHT_UP_AGE_MS_MAX: i64 = 3_600_000;
+/// How long the source's settings count as current while the copy is behind.
+const SETTINGS_AGE_MS_MAX: i64 = STALL_MS_MIN / 2;
 /// How long the source may withhold committed records before that is reported.
 const STARVED_MS_MAX: i64 = 120_000;
 
@@ -27,6 +35,9 @@ pub struct Progress {
     /// `None` unless the latest request succeeded.
     pub source_high_watermark: Option<u64>,
     pub source_stable_offset: Option<u64>,
+    pub source_start_offset: Option<u64>,
+    /// The ticket of the latest requested comparison that these offsets follow, or 0.
+    pub compared_ticket: u64,
     /// The leader epoch in which these offsets were fetched. The driver sets it.
     pub source_leader_epoch: Option<i32>,
     /// An error that is being retried.
@@ -39,12 +50,16 @@ impl Progress {
     pub(super) fn forget_offsets(&mut self) {
         self.source_high_watermark = None;
         self.source_stable_offset = None;
+        self.source_start_offset = None;
+        self.compared_ticket = 0;
         self.source_leader_epoch = None;
     }
 
     pub(super) fn check_invariants(&self) {
         let has_offsets = self.source_high_watermark.is_some();
         debug_assert_eq!(self.source_stable_offset.is_some(), has_offsets);
+        debug_assert_eq!(self.source_start_offset.is_some(), has_offsets);
+        debug_assert!(has_offsets || self.compared_ticket == 0, "{self:?}");
         debug_assert!(has_offsets || self.source_leader_epoch.is_none(), "{self:?}");
         debug_assert!(!has_offsets || self.failure.is_none(), "a failed copy has no lag: {self:?}");
     }
@@ -57,6 +72,8 @@ pub enum Need {
     EpochEnd(i32),
     /// The log start and the high watermark, for [`PartitionCopy::on_bounds`].
     Bounds,
+    /// The copy's own last records within these offsets, for [`PartitionCopy::on_tail`].
+    Tail { from: u64, end: u64 },
     /// The records from this offset, for [`PartitionCopy::on_fetched`].
     Records(u64),
     /// The copy has failed.
@@ -69,6 +86,15 @@ pub struct Step {
     pub writes: Vec<MirrorAppend>,
     /// The new log start, to be set once `writes` are committed.
     pub trim_to: Option<u64>,
+}
+
+/// Whether the source's log is known to contain the copy. Nothing is appended until it is.
+#[derive(Debug)]
+enum Continuity {
+    /// An empty copy needs no comparison, and stays in this state until its first response.
+    Unknown,
+    Comparing(Box<Comparison>),
+    Confirmed,
 }
 
 #[derive(Debug)]
@@ -85,9 +111,14 @@ pub struct PartitionCopy {
     source_start: u64,
     /// The topic's `delete.retention.ms`, if it is compacted.
     delete_retention_ms: Option<u64>,
+    /// The same at the source, and when it was read. It may have changed while the copy was behind.
+    source_delete_retention_ms: Option<(Option<u64>, i64)>,
     /// A stable offset of the source that the copy has yet to reach, and when it was read.
     catching_up_to: Option<(u64, i64)>,
     is_validated: bool,
+    continuity: Continuity,
+    /// The highest ticket with which a comparison was requested.
+    ticket: u64,
     is_out_of_range: bool,
     has_new_error: bool,
     /// The offset of a batch that was unreadable once, perhaps only in transit.
@@ -111,8 +142,11 @@ impl PartitionCopy {
             caught_up_ms: stored.caught_up_ms,
             source_start: 0,
             delete_retention_ms: None,
+            source_delete_retention_ms: None,
             catching_up_to: None,
             is_validated: false,
+            continuity: Continuity::Unknown,
+            ticket: 0,
             is_out_of_range: false,
             has_new_error: false,
             suspect_offset: None,
@@ -136,7 +170,10 @@ impl PartitionCopy {
             _ if self.progress.failure.is_some() => Need::Nothing,
             epoch @ 0.. if !self.is_validated => Need::EpochEnd(epoch),
             _ if self.is_out_of_range => Need::Bounds,
-            _ => Need::Records(self.position()),
+            _ if self.end > 0 && matches!(self.continuity, Continuity::Unknown) => {
+                Need::Tail { from: self.stored.skipped_to_offset, end: self.end }
+            }
+            _ => Need::Records(self.fetch_offset()),
         }
     }
 
@@ -157,17 +194,30 @@ impl PartitionCopy {
         self.end.max(self.source_start)
     }
 
+    fn fetch_offset(&self) -> u64 {
+        match &self.continuity {
+            Continuity::Comparing(comparison) => comparison.position(),
+            Continuity::Unknown | Continuity::Confirmed => self.position(),
+        }
+    }
+
+    /// Compares the copy with the source again, unless that has begun for this ticket or a later one.
+    pub fn request_comparison(&mut self, ticket: u64) {
+        if ticket > self.ticket {
+            (self.ticket, self.continuity) = (ticket, Continuity::Unknown);
+        }
+    }
+
     /// Must be called before reading from another leader, or in another leader epoch.
     pub fn on_leader_change(&mut self) {
-        self.is_validated = false;
+        (self.is_validated, self.continuity) = (false, Continuity::Unknown);
         self.progress.forget_offsets();
     }
 
-    /// Reports a failed request or connection. The source may be truncated before the next one.
+    /// Reports a failed request or connection. The source's log may change before the next one.
     pub fn on_error(&mut self, problem: String) {
-        (self.is_validated, self.has_new_error) = (false, true);
-        self.progress.forget_offsets();
-        self.progress.problem = Some(problem);
+        self.on_leader_change();
+        (self.progress.problem, self.has_new_error) = (Some(problem), true);
     }
 
     /// Returns whether a request has failed since the last call, so that the next should wait.
@@ -195,7 +245,7 @@ impl PartitionCopy {
                 self.is_validated = true;
             }
             Ok(None) => self.on_error(format!(
-                "the source's leader does not know leader epoch {epoch}, which the copy has reached"
+                "the source's leader does not know leader epoch {epoch}, which the copy has reached; if that lasts, the source was rolled back"
             )),
             Err(error) => self.on_error(error.message),
         }
@@ -211,15 +261,58 @@ impl PartitionCopy {
     /// Finds out on which side of the source's log the position is.
     pub fn on_bounds(&mut self, start: u64, high_watermark: u64) {
         debug_assert_eq!(self.need(), Need::Bounds);
-        let rejected = self.position();
+        let rejected = self.fetch_offset();
         (self.source_start, self.is_out_of_range) = (start, false);
         if high_watermark < self.end {
-            self.fail_truncated(high_watermark);
-        } else if self.position() == rejected {
-            self.on_error(format!(
-                "the source rejected offset {rejected}, which is within its log"
-            ));
+            return self.fail_truncated(high_watermark);
         }
+        if let Continuity::Comparing(comparison) = &mut self.continuity {
+            comparison.skip_to(start);
+        }
+        match self.fetch_offset() == rejected {
+            true => self.on_error(format!(
+                "the source does not serve offset {rejected}, which is within its log"
+            )),
+            false => self.conclude_comparison(),
+        }
+    }
+
+    pub fn on_tail(&mut self, tail: Tail) {
+        debug_assert!(matches!(self.need(), Need::Tail { .. }), "no tail was requested");
+        self.continuity = Continuity::Comparing(Box::new(Comparison::new(tail, self.end)));
+        self.conclude_comparison();
+    }
+
+    fn conclude_comparison(&mut self) {
+        let Continuity::Comparing(comparison) = &self.continuity else { return };
+        match comparison.outcome() {
+            Outcome::Undecided => {}
+            Outcome::Equal => self.continuity = Continuity::Confirmed,
+            Outcome::Conflict(offset) => self.fail(format!(
+                "the source's log differs from the copy at offset {offset}, so the source was rolled back"
+            )),
+            Outcome::Unreplaced(offset) => self.fail(format!(
+                "the source's log differs from the copy at offset {offset}, and no later record has that key, so the source was rolled back or has purged tombstones that the copy lacks"
+            )),
+        }
+    }
+
+    /// Whether [`Self::on_settings`] must precede this response, which may lack a tombstone.
+    pub fn needs_settings(&self, fetched: &Fetched, now_ms: i64) -> bool {
+        let is_old = |(_, read_ms): (_, i64)| now_ms - read_ms > SETTINGS_AGE_MS_MAX;
+        self.caught_up_ms != 0
+            && now_ms - self.caught_up_ms > STALL_MS_MIN
+            && self.source_delete_retention_ms.is_none_or(is_old)
+            && has_missing_records(&fetched.records, self.position())
+    }
+
+    /// Takes the topic's current settings at the source.
+    pub fn on_settings(&mut self, settings: &[SourceSetting], now_ms: i64) {
+        let value = |name: &str| settings.iter().find(|it| it.name == name).map(|it| &it.value);
+        let is_compacted = value("cleanup.policy").is_some_and(|it| it.contains("compact"));
+        // -1 means that tombstones are kept.
+        let retention_ms = value("delete.retention.ms").and_then(|it| it.parse::<u64>().ok());
+        self.source_delete_retention_ms = Some((retention_ms.filter(|_| is_compacted), now_ms));
     }
 
     /// Dates the next response. If the process is paused, that is old by the time it is read.
@@ -235,10 +328,17 @@ impl PartitionCopy {
     pub fn on_fetched(&mut self, result: SourceResult<Fetched>, now_ms: i64) -> Step {
         let mut step = Step::default();
         let Need::Records(position) = self.need() else { return step };
+        if self.end == 0 {
+            self.continuity = Continuity::Confirmed;
+        }
         match result {
+            Ok(fetched) if matches!(self.continuity, Continuity::Comparing(_)) => {
+                self.compare(fetched, now_ms, &mut step);
+            }
             // Another leader has kept more than the one that reported the start.
             Ok(fetched) if position > self.end && fetched.log_start_offset < position => {
                 self.source_start = fetched.log_start_offset;
+                self.continuity = Continuity::Unknown;
             }
             Ok(fetched) => self.copy(fetched, now_ms, &mut step),
             Err(SourceError { kind: SourceErrorKind::OffsetOutOfRange, .. }) => {
@@ -265,7 +365,42 @@ impl PartitionCopy {
         }
     }
 
+    /// Continues the comparison. If the logs are equal, it copies the rest of the response.
+    fn compare(&mut self, fetched: Fetched, now_ms: i64, step: &mut Step) {
+        let is_compacted = self.stall_ms().is_some();
+        let Continuity::Comparing(comparison) = &mut self.continuity else { return };
+        let from = comparison.position();
+        let advanced = comparison.advance(fetched.clone(), is_compacted);
+        let position = comparison.position();
+        if let Err(error) = advanced {
+            return self.on_unreadable(position, &error.to_string());
+        }
+        // Only the next record can show whether compaction has removed the source's last batches.
+        let is_level = is_compacted
+            && fetched.records.is_empty()
+            && [fetched.stable_offset, fetched.high_watermark] == [self.end; 2]
+            && comparison.allows_empty_rest();
+        self.source_start = self.source_start.min(fetched.log_start_offset);
+        self.progress = Progress::default();
+        self.conclude_comparison();
+        match self.continuity {
+            _ if self.progress.failure.is_some() => {}
+            Continuity::Confirmed if from <= self.end => self.copy(fetched, now_ms, step),
+            Continuity::Confirmed | Continuity::Unknown => {}
+            Continuity::Comparing(_) if is_level => self.copy(fetched, now_ms, step),
+            // The log is shorter, unless a new leader's watermark trails it. Its bounds decide.
+            Continuity::Comparing(_) if position == from && fetched.high_watermark < self.end => {
+                self.is_out_of_range = true;
+            }
+            Continuity::Comparing(_) => self.track_starvation(position == from, now_ms),
+        }
+    }
+
     fn copy(&mut self, fetched: Fetched, now_ms: i64, step: &mut Step) {
+        debug_assert!(
+            matches!(self.continuity, Continuity::Confirmed) || fetched.records.is_empty(),
+            "M1: records are appended only to a copy that the source's log contains"
+        );
         let (old_end, start) = (self.end, self.position());
         let (stable, high_watermark) = (fetched.stable_offset, fetched.high_watermark);
         // A new leader's watermark can trail its log, and would show no lag.
@@ -274,6 +409,8 @@ impl PartitionCopy {
         self.progress = Progress {
             source_high_watermark: is_current.then_some(high_watermark),
             source_stable_offset: is_current.then_some(stable),
+            source_start_offset: is_current.then_some(fetched.log_start_offset),
+            compared_ticket: if is_current { self.ticket } else { 0 },
             ..Progress::default()
         };
         // Unless the source is empty, its first batch may begin below its log start.
@@ -349,8 +486,10 @@ impl PartitionCopy {
     }
 
     fn stall_ms(&self) -> Option<i64> {
-        let retention_ms = i64::try_from(self.delete_retention_ms?).unwrap_or(i64::MAX);
-        Some(retention_ms.max(STALL_MS_MIN))
+        // Either value may have applied while the copy was behind.
+        let at_source = self.source_delete_retention_ms.and_then(|(retention_ms, _)| retention_ms);
+        let retention_ms = self.delete_retention_ms.into_iter().chain(at_source).min()?;
+        Some(i64::try_from(retention_ms).unwrap_or(i64::MAX).max(STALL_MS_MIN))
     }
 
     /// A tombstone that the copy lacks was stable no earlier than `caught_up_ms`, and the source
@@ -372,7 +511,8 @@ impl PartitionCopy {
         }
         // An entry wakes the Raft group, so the stored time may trail by a tenth of the limit.
         let age_ms = self.caught_up_ms - self.stored.caught_up_ms;
-        if self.stored.caught_up_ms == 0 || self.stall_ms().is_some_and(|it| age_ms > it / 10) {
+        let age_ms_max = (self.stall_ms().unwrap_or(i64::MAX) / 10).min(CAUGHT_UP_AGE_MS_MAX);
+        if self.stored.caught_up_ms == 0 || age_ms > age_ms_max {
             self.stored.caught_up_ms = self.caught_up_ms;
             step.writes.push(self.write(None));
         }
@@ -385,7 +525,7 @@ impl PartitionCopy {
         if self.starved_since_ms.is_some_and(|since_ms| now_ms - since_ms > STARVED_MS_MAX) {
             self.progress.problem = Some(format!(
                 "the source sends no records from offset {} on: check its quotas, or publish a record there if compaction has removed the last ones",
-                self.position()
+                self.fetch_offset()
             ));
         }
     }

@@ -9,7 +9,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::appends::AppendUnit;
 use super::router::{Context, Route};
-use super::{BACKOFF, Need, PartitionCopy, Progress, Step};
+use super::{BACKOFF, Need, PartitionCopy, Progress, Step, Tail};
 use crate::backoff::Backoff;
 use crate::error::BrokerError;
 use crate::mirrors::source::{Fetched, SourceResult};
@@ -22,6 +22,7 @@ const WRITE_BACKOFF: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 pub(super) struct Exchange {
     pub(super) sent_ms: i64,
+    pub(super) sent_at: Duration,
     pub(super) received_ms: i64,
     pub(super) received_at: Duration,
     pub(super) is_large: bool,
@@ -32,7 +33,11 @@ pub(super) struct Slot {
     stage: Stage,
     backoff: Backoff,
     retry_at: Duration,
+    /// When the latest fetch that got a response was sent.
+    fetched_at: Duration,
 }
+
+type TailRead = oneshot::Receiver<Result<Option<Tail>, BrokerError>>;
 
 enum Stage {
     Closed,
@@ -41,6 +46,8 @@ enum Stage {
     Open {
         copy: Box<PartitionCopy>,
         has_failed_write: Arc<AtomicBool>,
+        /// The task that serves [`Need::Tail`]. The copy cannot grow meanwhile.
+        tail_read: Option<TailRead>,
     },
 }
 
@@ -55,20 +62,24 @@ pub(super) fn reroute(slots: Vec<Slot>, routes: &[Route]) -> Vec<Slot> {
             if let Stage::Open { copy, .. } = &mut stage {
                 copy.on_leader_change();
             }
-            Slot { route: route.clone(), stage, backoff: BACKOFF, retry_at: Duration::ZERO }
+            let (retry_at, fetched_at) = (Duration::ZERO, Duration::ZERO);
+            Slot { route: route.clone(), stage, backoff: BACKOFF, retry_at, fetched_at }
         }
     };
     routes.iter().map(slot).collect()
 }
 
 impl Slot {
-    pub(super) fn is_opening(&self) -> bool {
-        matches!(self.stage, Stage::Opening(_))
+    /// Whether it waits for the local log, and should soon join the fetches.
+    pub(super) fn is_joining(&self, now: Duration) -> bool {
+        matches!(self.stage, Stage::Opening(_)) || matches!(self.need(now), Need::Tail { .. })
     }
 
     /// Brings the state machine in line with the log, without waiting.
-    pub(super) fn maintain(&mut self, context: &Context, now: Duration) {
+    pub(super) fn maintain(&mut self, context: &Arc<Context>, now: Duration) {
         let destination = &self.route.destination;
+        let is_ahead = matches!(&self.stage, Stage::Open { has_failed_write, .. }
+            if has_failed_write.load(Ordering::Relaxed));
         match &mut self.stage {
             _ if !destination.is_copying() => self.stage = Stage::Closed,
             Stage::Closed if self.retry_at <= now => {
@@ -83,7 +94,8 @@ impl Slot {
                 Err(TryRecvError::Empty) => {}
                 Ok(Ok(position)) => {
                     let copy = Box::new(PartitionCopy::new(&position));
-                    self.stage = Stage::Open { copy, has_failed_write: Arc::default() };
+                    let (has_failed_write, tail_read) = (Arc::default(), None);
+                    self.stage = Stage::Open { copy, has_failed_write, tail_read };
                     self.update(context, now, |_| {});
                 }
                 failed => {
@@ -91,11 +103,52 @@ impl Slot {
                     (self.stage, self.retry_at) = (Stage::Closed, now + self.backoff.next_delay());
                 }
             },
-            Stage::Open { has_failed_write, .. } if has_failed_write.load(Ordering::Relaxed) => {
+            Stage::Open { .. } if is_ahead => {
                 (self.stage, self.retry_at) = (Stage::Closed, now + WRITE_BACKOFF);
             }
             Stage::Open { .. } => {}
         }
+        debug_assert!(
+            !is_ahead || matches!(self.stage, Stage::Closed),
+            "a state machine must not outlive its failed write"
+        );
+        self.maintain_comparison(context, now);
+    }
+
+    /// Passes on a request for a comparison, and reads the copy's last records for one.
+    fn maintain_comparison(&mut self, context: &Arc<Context>, now: Duration) {
+        let Stage::Open { copy, tail_read, .. } = &mut self.stage else { return };
+        copy.request_comparison(self.route.destination.ticket());
+        let Need::Tail { from, end } = copy.need() else { return };
+        if now < self.retry_at {
+            return;
+        }
+        let read = tail_read.get_or_insert_with(|| {
+            let (sender, read) = oneshot::channel();
+            let (shared, handle) = (Arc::clone(context), self.route.destination.handle.clone());
+            context.copier.host.spawn(Box::pin(async move {
+                let (host, mirror) = (&*shared.copier.host, &shared.mirror);
+                _ = sender.send(Tail::read(host, mirror, &handle, from..end).await);
+            }));
+            read
+        });
+        let result = match read.try_recv() {
+            Err(TryRecvError::Empty) => return,
+            result => result.unwrap_or(Ok(None)),
+        };
+        *tail_read = None;
+        match result {
+            Ok(Some(tail)) => self.update(context, now, |copy| copy.on_tail(tail)),
+            Ok(None) => (self.stage, self.retry_at) = (Stage::Closed, now + WRITE_BACKOFF),
+            Err(error) => self.update(context, now, |copy| {
+                copy.on_error(format!("cannot read the copy's last records: {error}"));
+            }),
+        }
+    }
+
+    /// Whether the source's settings must be read before [`Self::on_fetched`].
+    pub(super) fn needs_settings(&self, fetched: &Fetched, now_ms: i64) -> bool {
+        matches!(&self.stage, Stage::Open { copy, .. } if copy.needs_settings(fetched, now_ms))
     }
 
     pub(super) fn need(&self, now: Duration) -> Need {
@@ -121,7 +174,8 @@ impl Slot {
         copy.check_invariants();
         let source_leader_epoch =
             copy.progress().source_high_watermark.and(Some(self.route.source_leader_epoch));
-        destination.report(Progress { source_leader_epoch, ..copy.progress().clone() }, now);
+        let progress = Progress { source_leader_epoch, ..copy.progress().clone() };
+        destination.report(progress, self.fetched_at);
         if copy.take_error() {
             self.retry_at = now + self.backoff.next_delay();
             context.stale_routes.notify_one();
@@ -151,6 +205,7 @@ impl Slot {
             return;
         }
         let mut step = Step::default();
+        self.fetched_at = exchange.sent_at;
         self.update(context, exchange.received_at, |copy| {
             debug_assert!(matches!(copy.need(), Need::Records(_)), "no records were requested");
             copy.on_fetch_sent(exchange.sent_ms);
@@ -159,7 +214,7 @@ impl Slot {
             }
             step = copy.on_fetched(result, exchange.received_ms);
         });
-        let Stage::Open { copy, has_failed_write } = &self.stage else { return };
+        let Stage::Open { copy, has_failed_write, .. } = &self.stage else { return };
         let destination = &self.route.destination;
         if !step.writes.is_empty() {
             unit.push(destination, has_failed_write, step);

@@ -1,5 +1,7 @@
 //! The rules of [`PartitionCopy`], against a modelled source and log.
 
+mod resuming;
+
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
@@ -9,7 +11,7 @@ use highwater_proto::batch::{
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::{Need, PartitionCopy, Step};
+use super::{Need, PartitionCopy, Step, Tail};
 use crate::mirrors::source::{Fetched, SourceEpochEnd, SourceError, SourceErrorKind};
 use crate::replica::{MirrorPosition, MirrorProgress, MirrorStatus};
 
@@ -52,6 +54,8 @@ struct Leader {
     copy: PartitionCopy,
     position: MirrorPosition,
     records: Vec<RecordView>,
+    /// The last batch that has records.
+    last_batch: Option<Bytes>,
     start: u64,
     now_ms: i64,
 }
@@ -63,6 +67,7 @@ impl Leader {
             copy: PartitionCopy::new(&position),
             position,
             records: Vec::new(),
+            last_batch: None,
             start: 0,
             now_ms: 1,
         }
@@ -88,7 +93,11 @@ impl Leader {
             let Some((batch, header)) = write.batch else { continue };
             assert_eq!(header, BatchHeader::read(&batch).unwrap());
             assert!(!header.is_idempotent() && !header.is_transactional());
-            self.records.extend(records(&at(write.base_offset, &batch)));
+            let batch = at(write.base_offset, &batch);
+            self.records.extend(records(&batch));
+            if header.record_count > 0 {
+                self.last_batch = Some(batch);
+            }
             self.position.log_end_offset += u64::from(header.offset_span());
         }
         self.start = step.trim_to.unwrap_or(self.start);
@@ -99,8 +108,12 @@ impl Leader {
         self.validate();
     }
 
+    /// Passes the checks before copying resumes, without comparing any record.
     fn validate(&mut self) {
         self.copy.on_epoch_end(Ok(Some(SourceEpochEnd { epoch: EPOCH, end_offset: u64::MAX })));
+        if let Need::Tail { end, .. } = self.copy.need() {
+            self.copy.on_tail(Tail::new(end, &[], 0).unwrap());
+        }
     }
 
     fn find_out_of_range(&mut self, start: u64, end: u64) {
@@ -259,7 +272,7 @@ fn skipped_offsets_count_once_if_a_crash_loses_the_gap() {
         assert_eq!((leader.start, leader.stored().skipped_offsets), (10, 7));
     }
     // The last batch's epoch may have ended before the gap, which is not a truncation.
-    assert_eq!(PartitionCopy::new(&leader.position).need(), Need::Records(10));
+    assert_eq!(PartitionCopy::new(&leader.position).need(), Need::Tail { from: 10, end: 10 });
 }
 
 #[test]
@@ -267,13 +280,15 @@ fn records_that_a_new_leader_still_has_are_not_skipped() {
     let mut leader = Leader::with_first_batch();
     leader.find_out_of_range(9, 12);
     leader.receive(fetched(0, 12, &plain(9)));
+    assert_eq!(leader.copy.need(), Need::Tail { from: 0, end: 3 });
+    leader.validate();
     assert_eq!((leader.copy.need(), leader.start), (Need::Records(3), 0));
 }
 
 #[test]
 fn every_error_makes_lag_unknown_and_requires_an_epoch_check() {
     for (found, next) in [
-        (Some((EPOCH, 3)), Need::Records(3)),
+        (Some((EPOCH, 3)), Need::Tail { from: 0, end: 3 }),
         (Some((EPOCH, 2)), Need::Nothing),
         (Some((EPOCH - 1, 50)), Need::Nothing),
         (None, Need::EpochEnd(EPOCH)),

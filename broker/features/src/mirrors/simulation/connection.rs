@@ -1,5 +1,7 @@
 //! A fetcher's connection to one broker of the modelled source.
 
+use std::collections::BTreeMap;
+
 use rand::Rng;
 
 use super::source::{Log, SourceModel};
@@ -8,16 +10,23 @@ use crate::env::Clock;
 use crate::mirrors::source::{
     BrokerId, EpochQuery, FetchConnection, FetchPosition, FetchRequest, Fetched, LogBound,
     SourceCall, SourceEpochEnd, SourceError, SourceErrorKind, SourceLeader, SourceResult,
+    SourceTopicId,
 };
 
 /// A declared size of which only one response fits into a node's memory limit.
 const HUGE_RESPONSE_BYTES: usize = 20 << 20;
+/// How long a silent source holds a fetch. The offsets of the previous one expire meanwhile.
+const SILENCE_MS: i64 = 7_000;
 
 #[derive(Debug)]
 pub(super) struct Connection {
     world: Handle,
     broker: BrokerId,
+    /// The source's number of restarts when the connection was opened.
+    restarts: u64,
     state: State,
+    /// For [`Bug::OldRouteKept`].
+    first_epochs: BTreeMap<(SourceTopicId, usize), i32>,
 }
 
 #[derive(Debug)]
@@ -30,8 +39,26 @@ enum State {
 }
 
 impl Connection {
-    pub(super) fn new(world: Handle, broker: BrokerId) -> Self {
-        Self { world, broker, state: State::Idle }
+    pub(super) fn new(world: Handle, broker: BrokerId, restarts: u64) -> Self {
+        Self { world, broker, restarts, state: State::Idle, first_epochs: BTreeMap::new() }
+    }
+
+    /// Shows the oracle one partition of a request.
+    fn observe(&mut self, origin: (SourceTopicId, usize), mut epoch: i32) {
+        let mut world = self.world.lock();
+        if world.bug == Some(Bug::OldRouteKept) {
+            epoch = *self.first_epochs.entry(origin).or_insert(epoch);
+        }
+        let node = self.world.node.expect("only copiers open connections");
+        world.check_request(node, origin, epoch);
+    }
+
+    /// Reads the source, unless it has restarted.
+    async fn read<T: Send>(&self, read: impl FnOnce(&SourceModel) -> T + Send) -> SourceResult<T> {
+        let if_open =
+            |source: &SourceModel| (source.restarts == self.restarts).then(|| read(source));
+        let closed = || SourceError::new(SourceErrorKind::Unreachable, "the connection was closed");
+        self.world.read_source(if_open).await?.ok_or_else(closed)
     }
 
     fn begin_request(&mut self) {
@@ -55,6 +82,10 @@ impl Connection {
     /// Holds a fetch until a partition has records or an error, or its wait is over.
     async fn long_poll(&self, request: &FetchRequest) {
         let deadline = self.world.monotonic() + request.wait;
+        let is_silent = self.world.lock().fault_chance(3);
+        if is_silent {
+            self.world.sleep(SILENCE_MS).await;
+        }
         while self.world.monotonic() < deadline {
             let delay_ms = self.world.lock().random.random_range(1..150);
             self.world.sleep(delay_ms).await;
@@ -105,6 +136,10 @@ impl FetchConnection for Connection {
     ) -> SourceCall<'a, Vec<SourceResult<Option<SourceEpochEnd>>>> {
         Box::pin(async move {
             self.begin_request();
+            for EpochQuery { partition: (name, index), current_leader_epoch, .. } in queries {
+                let id = self.world.lock().target.local.topics[name].mirrored.source_id;
+                self.observe((id, *index as usize), *current_leader_epoch);
+            }
             let read = |source: &SourceModel| {
                 let end = |query: &EpochQuery| -> SourceResult<Option<SourceEpochEnd>> {
                     let (name, index) = &query.partition;
@@ -114,7 +149,7 @@ impl FetchConnection for Connection {
                 };
                 queries.iter().map(end).collect::<Vec<_>>()
             };
-            let ends = self.world.read_source(read).await?;
+            let ends = self.read(read).await?;
             self.world.lock().events.push("epochs checked");
             self.state = State::Idle;
             Ok(ends)
@@ -124,6 +159,10 @@ impl FetchConnection for Connection {
     fn start_fetch<'a>(&'a mut self, request: &'a FetchRequest) -> SourceCall<'a, usize> {
         Box::pin(async move {
             self.begin_request();
+            for FetchPosition { topic, partition, current_leader_epoch, .. } in &request.partitions
+            {
+                self.observe((*topic, *partition as usize), *current_leader_epoch);
+            }
             self.long_poll(request).await;
             let batches_max = self.world.lock().random.random_range(1..12);
             let read = |source: &SourceModel| {
@@ -132,7 +171,7 @@ impl FetchConnection for Connection {
                 };
                 request.partitions.iter().map(fetch).collect::<Vec<_>>()
             };
-            let mut results = self.world.read_source(read).await?;
+            let mut results = self.read(read).await?;
             let bytes = self.limit(&mut results);
             self.state = State::Responding(results);
             Ok(bytes)

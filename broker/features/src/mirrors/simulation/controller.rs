@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::internal::mirror_partition_call::Change;
+use rand::Rng;
 
 use super::Handle;
-use crate::cluster::{MirrorState, MirrorStop};
+use crate::cluster::{MirrorState, TopicPatterns};
 use crate::env::Clock;
 use crate::mirrors::target::{Target, partition_calls};
 use crate::mirrors::{Controller, Promotion, Verdict};
@@ -28,9 +29,7 @@ pub(super) async fn control(world: Handle) {
         controller.check_invariants();
         controller.poll().await;
         controller.check_invariants();
-        if let Some(point_ms) = controller.status().recovery_point_ms {
-            world.lock().check_recovery_point(point_ms);
-        }
+        publish_status(&world, &controller);
         let local = world.local();
         for topic in local.topics_in(MirrorState::Stopping) {
             let calls = partition_calls(&[topic], Some(Change::Stop(true)));
@@ -42,12 +41,27 @@ pub(super) async fn control(world: Handle) {
     }
 }
 
+fn publish_status(world: &Handle, controller: &Controller) {
+    let (status, mut world) = (controller.status(), world.lock());
+    if let Some(point_ms) = status.recovery_point_ms {
+        world.check_recovery_point(point_ms);
+    }
+    match world.random.random_range(0..8) {
+        0 => world.check_report(Some(&status)),
+        1 => world.check_report(None),
+        _ => {}
+    }
+    world.status = Some(status);
+}
+
 /// Acts as an operator who fails over the failed topics, and promotes the others.
 async fn promote(world: &Handle, controller: &mut Controller) {
     let local = world.local();
     for topic in local.topics_in(MirrorState::Failed) {
-        let topic_ids = vec![topic.view.id.clone()];
-        world.lock().stop(&MirrorStop { topic_ids, is_failover: true, ..MirrorStop::default() });
+        let patterns =
+            TopicPatterns::new(vec![topic.view.name.clone()]).expect("the name is valid");
+        let status = controller.status();
+        world.lock().fail_over(Some(&status), Some(&patterns));
     }
     let (mut promotion, requested_ms) = (Promotion::new(None, INTERVAL), world.wall_ms());
     while world.wall_ms() < requested_ms + PROMOTION_TIMEOUT_MS {
@@ -64,6 +78,7 @@ async fn promote(world: &Handle, controller: &mut Controller) {
                 let proposal = world.request(|world| {
                     if world.stop(&stop) {
                         world.check_promotion(&stop, requested_ms);
+                        world.check_report(None);
                     }
                     Ok(())
                 });

@@ -42,7 +42,9 @@ impl CopierProcess {
         let tasks = Tasks::new(runtime.handle().clone());
         let host =
             Arc::new(SimulatedHost { node, world: world.clone(), tasks, panic: Arc::default() });
-        let copier = Copier::new(host.clone(), Arc::new(world.clone()), Arc::new(world.clone()));
+        world.lock().requests.remove(&node);
+        let sources = Arc::new(Handle { node: Some(node), ..world.clone() });
+        let copier = Copier::new(host.clone(), sources, Arc::new(world.clone()));
         Self { id, copier, host, runtime, ran_at: now, next_update_at: now }
     }
 

@@ -1,14 +1,17 @@
 //! Simulates a mirror: the real controller and copiers, on real partitions under faults.
 //!
 //! [`source`] models a Kafka cluster with transactions, retention, elections and a topic that may be
-//! truncated or re-created. [`target`] models this cluster's metadata and coordinators. [`copier`]
-//! and [`controller`] run the product's code, and [`oracle`] checks invariants M1 to M5. Every run
-//! ends with a promotion or a failover, after which the source receives more records.
+//! truncated, rolled back or re-created. [`target`] models this cluster's metadata and coordinators. [`copier`]
+//! and [`controller`] run the product's code, and [`oracle`] checks invariants M1 to M5.
+//! [`reports`] checks what a switch reports, and [`requests`] that copiers follow new leaders. Every
+//! run ends with a promotion or a failover, after which the source receives more records.
 
 mod connection;
 mod controller;
 mod copier;
 mod oracle;
+mod reports;
+mod requests;
 mod source;
 mod target;
 mod tests;
@@ -21,6 +24,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use highwater_proto::batch::BatchHeader;
+use highwater_proto::internal::MirrorControllerStatus;
 use highwater_proto::v1::Acks;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
@@ -29,11 +33,12 @@ use tokio::sync::oneshot;
 
 use self::copier::CopierProcess;
 use self::oracle::{CLIENT_VALUE, Invariant, Oracle};
+use self::requests::Requests;
 use self::source::{SourceModel, encode};
 use self::target::TargetModel;
-use super::copy::PartitionCopy;
+use super::copy::{PartitionCopy, Tail};
 use super::target::partition_report;
-use crate::cluster::{GroupId, MIRRORS_LEVEL, MirrorStop, NodeId};
+use crate::cluster::{GroupId, MIRRORS_LEVEL, NodeId};
 use crate::coordinator::simulation::{Checks, take_batches};
 use crate::env::Clock;
 use crate::replica::simulation::{Cluster, Feature, Phase, poll_now};
@@ -55,10 +60,18 @@ enum Bug {
     UnfencedAppends,
     /// Leaders report what they have seen at the source as copied.
     FetchedCountsAsDurable,
-    /// The controller takes the stable offset for the end of a partition.
+    /// The controller and the leaders take the stable offset for the end of a partition.
     StableOffsetAsWatermark,
     /// A local commit keeps the round of the offset that it replaces.
     LocalCommitUnmarked,
+    /// Copiers resume after a restart of the source without comparing their last records.
+    RollbackUnchecked,
+    /// A copier keeps the leader epoch with which it first fetched a partition on a connection.
+    OldRouteKept,
+    /// Leaders report an unknown lag as zero.
+    UnknownLagIsZero,
+    /// A failover's report leaves out the topics that have failed.
+    FailedTopicUnreported,
 }
 
 /// Everything outside the nodes' processes.
@@ -70,9 +83,12 @@ struct World {
     source: SourceModel,
     target: TargetModel,
     oracle: Oracle,
+    requests: BTreeMap<NodeId, Requests>,
     /// Each sleep ends when its sender is dropped, at this time.
     sleeps: BTreeMap<i64, Vec<oneshot::Sender<()>>>,
     is_promoting: bool,
+    /// What a controller last reported.
+    status: Option<MirrorControllerStatus>,
     /// What has happened in this slice.
     events: Vec<&'static str>,
     /// What a controller last waited for.
@@ -91,7 +107,11 @@ impl World {
         let fetched = self.source.log(id, index).and_then(|log| log.fetch(end, 1));
         let status = Some(MirrorStatus::default());
         let position = MirrorPosition { leader_epoch: 0, log_end_offset: end, status };
-        for write in PartitionCopy::new(&position).on_fetched(fetched, self.now_ms).writes {
+        let mut copy = PartitionCopy::new(&position);
+        if end > 0 {
+            copy.on_tail(Tail::new(end, &[], 0).expect("there is nothing to decode"));
+        }
+        for write in copy.on_fetched(fetched, self.now_ms).writes {
             if let Some((batch, header)) = write.batch {
                 drop(leader.append_at(batch, &header, write.base_offset));
             }
@@ -101,11 +121,15 @@ impl World {
 
 /// The tasks' access to the world. It implements the traits for both clusters.
 #[derive(Clone)]
-struct Handle(Arc<Mutex<World>>);
+struct Handle {
+    world: Arc<Mutex<World>>,
+    /// Set for a copier.
+    node: Option<NodeId>,
+}
 
 impl Handle {
     fn lock(&self) -> MutexGuard<'_, World> {
-        self.0.lock()
+        self.world.lock()
     }
 
     fn advance_to(&self, now_ms: i64) {
@@ -179,14 +203,16 @@ impl Simulation {
             source: SourceModel::new(),
             target: TargetModel::new(),
             oracle: Oracle::new(checks),
+            requests: BTreeMap::new(),
             sleeps: BTreeMap::new(),
             is_promoting: false,
+            status: None,
             events: Vec::new(),
             obstacle: String::new(),
         };
         let (raft_groups, copiers, controllers, switch_at_ms, is_failover) = Default::default();
         Self {
-            world: Handle(Arc::new(Mutex::new(world))),
+            world: Handle { world: Arc::new(Mutex::new(world)), node: None },
             raft_groups,
             copiers,
             controllers,
@@ -216,12 +242,23 @@ impl Simulation {
             let committed = leader.log_start_offset()..leader.high_watermark();
             let status = cluster.core(node, raft_group).mirror_position().status;
             let process = self.copiers.get(&node);
+            let ticket = self.world.lock().target.tickets.remove(&raft_group);
+            if let Some((process, ticket)) = process.zip(ticket) {
+                process.copier.compare(raft_group, ticket);
+            }
             let progress = process.and_then(|process| process.copier.progress(raft_group));
             let mut world = self.world.lock();
             if committed.start > 0 {
                 world.check_trim(raft_group, committed.start);
             }
             let mut report = partition_report(committed, status, progress.unwrap_or_default());
+            if world.bug == Some(Bug::UnknownLagIsZero) {
+                report.source_end_offset.get_or_insert(report.end_offset);
+            }
+            world.check_lag(raft_group, &report);
+            if world.bug == Some(Bug::StableOffsetAsWatermark) {
+                report.source_end_offset = report.source_stable_offset;
+            }
             if world.bug == Some(Bug::FetchedCountsAsDurable) {
                 report.end_offset = report.source_end_offset.unwrap_or(0);
             }
@@ -236,7 +273,8 @@ impl Simulation {
         let is_due = since_switch_ms >= 0 && world.target.local.mirror.is_discovering;
         world.is_promoting = is_due && !self.is_failover;
         if is_due && self.is_failover {
-            world.stop(&MirrorStop { is_failover: true, is_whole: true, ..MirrorStop::default() });
+            let status = world.status.take().filter(|_| world.random.random_bool(0.7));
+            world.fail_over(status.as_ref(), None);
         }
         // This bug shows only in a promotion that begins and ends while a transaction is open.
         let is_stuck = world.bug == Some(Bug::StableOffsetAsWatermark) && since_switch_ms >= -100;

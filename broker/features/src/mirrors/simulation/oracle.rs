@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::MirroredOffset;
+use highwater_proto::internal::{MirrorPartitionReport, MirroredOffset};
 use highwater_storage::StoredEntry;
 
 use super::World;
@@ -14,7 +14,10 @@ use crate::mirrors::source::LogBound;
 /// The value of the records that clients publish in the target.
 pub(super) const CLIENT_VALUE: u64 = u64::MAX;
 
-/// The invariants in the documentation of `mirrors`.
+/// How old the information behind a lag of zero may be.
+const LAG_AGE_MS_MAX: i64 = 5_000;
+
+/// The invariants in the documentation of `mirrors`, and those of its reports and retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Invariant {
     M1,
@@ -22,6 +25,12 @@ pub(super) enum Invariant {
     M3,
     M4,
     M5,
+    /// A partition without lag has all but the source's latest records.
+    Lag,
+    /// A copier uses the leaders of its latest metadata.
+    Routes,
+    /// A switch reports every topic that lacks records from before its recovery point.
+    Report,
 }
 
 /// What a partition has committed.
@@ -34,20 +43,21 @@ struct CopiedLog {
 }
 
 impl CopiedLog {
-    fn is_prefix_of(&self, log: &Log) -> bool {
+    /// Ignores the copy's values below `from`.
+    fn is_prefix_of(&self, log: &Log, from: u64) -> bool {
         let mut retained = log.committed.range(log.start..).take_while(|(at, _)| **at < self.end);
         self.end <= log.bound(LogBound::Stable)
             && retained.all(|(at, _)| self.values.contains_key(at))
             && self
                 .values
-                .iter()
+                .range(from..)
                 .all(|(at, value)| log.committed.get(at).is_some_and(|it| it.0 == *value))
     }
 }
 
 #[derive(Debug)]
 pub(super) struct Oracle {
-    checks: Checks<Invariant>,
+    pub(super) checks: Checks<Invariant>,
     copies: BTreeMap<GroupId, CopiedLog>,
     pub(super) has_local_commit: bool,
 }
@@ -72,10 +82,38 @@ fn commit_time_ms(metadata: &str) -> i64 {
 
 impl World {
     /// Returns the source's partition as it is, and as it was before each truncation.
-    fn histories(&self, raft_group: GroupId) -> impl Iterator<Item = &Log> {
+    pub(super) fn histories(&self, raft_group: GroupId) -> impl Iterator<Item = &Log> {
         let (id, index) = self.target.origin(raft_group).expect("the partition is mirrored");
         let topics = self.source.topics.values().chain(&self.source.former);
         topics.filter(move |topic| topic.id == id).map(move |topic| &topic.logs[index])
+    }
+
+    fn rolled_back_ms(&self, raft_group: GroupId) -> Option<i64> {
+        self.source.rolled_back_ms.get(&self.target.origin(raft_group)?.0).copied()
+    }
+
+    /// Retention can delete the records in which a rolled-back log differs before they are compared.
+    /// The copy then deletes them too.
+    fn is_copy_within(&self, raft_group: GroupId, log: &Log) -> bool {
+        let from = if self.rolled_back_ms(raft_group).is_some() { log.start } else { 0 };
+        self.oracle.copies.get(&raft_group).is_none_or(|copy| copy.is_prefix_of(log, from))
+    }
+
+    pub(super) fn check_lag(&self, raft_group: GroupId, report: &MirrorPartitionReport) {
+        let Some(end) = report.source_end_offset else { return };
+        if self.target.origin(raft_group).is_none() {
+            return;
+        }
+        let is_true_of = |log: &Log| {
+            let next = log.committed.range(end..).next().filter(|_| end <= report.end_offset);
+            end <= log.bound(LogBound::HighWatermark)
+                && next.is_none_or(|(_, (_, at_ms))| self.now_ms - at_ms <= LAG_AGE_MS_MAX)
+        };
+        self.oracle.checks.require(
+            Invariant::Lag,
+            self.histories(raft_group).any(is_true_of),
+            format_args!("group {raft_group} reports {report:?}"),
+        );
     }
 
     pub(super) fn check_batch(&mut self, raft_group: GroupId, batch: StoredEntry) {
@@ -101,7 +139,7 @@ impl World {
         );
         checks.require(
             Invariant::M1,
-            self.histories(raft_group).any(|log| copy.is_prefix_of(log)),
+            self.histories(raft_group).any(|log| self.is_copy_within(raft_group, log)),
             format_args!("group {raft_group} differs from its source with offsets {base}..{end}"),
         );
     }
@@ -120,20 +158,28 @@ impl World {
     }
 
     /// Requires the retained records that the source committed before `time_ms`, in the selected
-    /// topics and in any that the mirror has overlooked.
-    fn require_records(
+    /// topics. One that the mirror has overlooked has no copy.
+    pub(super) fn require_records(
         &self,
         invariant: Invariant,
         time_ms: i64,
-        is_selected: impl Fn(&MirroredTopic) -> bool,
+        is_selected: impl Fn(&str, Option<&MirroredTopic>) -> bool,
     ) {
         for (name, original) in &self.source.topics {
             let topic = self.target.local.topics.get(*name);
-            if topic.is_some_and(|it| !is_selected(&it.mirrored)) {
+            if !is_selected(name, topic.map(|it| &*it.mirrored)) {
                 continue;
             }
             for (index, log) in original.logs.iter().enumerate() {
                 let partition = topic.and_then(|it| it.view.partitions.get(index));
+                // Until its leader reconnects, only a promotion's comparison can reveal a rollback.
+                let is_undone = |raft_group| {
+                    self.rolled_back_ms(raft_group).is_some()
+                        && !self.is_copy_within(raft_group, log)
+                };
+                if invariant != Invariant::M4 && partition.is_some_and(|it| is_undone(it.group)) {
+                    continue;
+                }
                 let copy = partition.and_then(|it| self.oracle.copies.get(&it.group));
                 let missing = log.committed.range(log.start..).find(|&(at, (value, at_ms))| {
                     *at_ms < time_ms && copy.and_then(|it| it.values.get(at)) != Some(value)
@@ -148,7 +194,9 @@ impl World {
     }
 
     pub(super) fn check_recovery_point(&self, point_ms: i64) {
-        self.require_records(Invariant::M3, point_ms, |it| it.state == MirrorState::Mirroring);
+        self.require_records(Invariant::M3, point_ms, |_, copy| {
+            copy.is_none_or(|it| it.state == MirrorState::Mirroring)
+        });
     }
 
     pub(super) fn check_within_copy(&self, raft_group: GroupId, offset: u64) {
@@ -172,9 +220,21 @@ impl World {
     }
 
     pub(super) fn check_promotion(&self, stop: &MirrorStop, requested_ms: i64) {
-        self.require_records(Invariant::M4, requested_ms, |it| {
-            stop.topic_ids.contains(&it.topic_id)
+        self.require_records(Invariant::M4, requested_ms, |_, copy| {
+            copy.is_none_or(|it| stop.topic_ids.contains(&it.topic_id))
         });
+        for topic in stop.topic_ids.iter().map(|id| &self.target.local.topics[id]) {
+            for (index, raft_group) in topic.partitions() {
+                let log = self.source.log(topic.mirrored.source_id, index as usize);
+                let is_undone = self.rolled_back_ms(raft_group).is_some_and(|it| it < requested_ms)
+                    && log.is_ok_and(|log| !self.is_copy_within(raft_group, log));
+                self.oracle.checks.require(
+                    Invariant::M4,
+                    !is_undone,
+                    format_args!("group {raft_group} is promoted with records that were undone"),
+                );
+            }
+        }
         let last_ms =
             self.source.commits.range(..requested_ms).next_back().map(|(at_ms, _)| *at_ms);
         let stored_ms = self.target.offsets.get(GROUP).map(|it| commit_time_ms(&it.metadata));

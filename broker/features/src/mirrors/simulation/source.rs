@@ -19,7 +19,7 @@ use crate::mirrors::source::{
 pub(super) const INPUT: &str = "input";
 /// The topic with transactions.
 const OUTPUT: &str = "output";
-/// A topic that appears later, and may be truncated or re-created.
+/// A topic that appears later, and may be truncated, rolled back or re-created.
 const FRAGILE: &str = "fragile";
 pub(super) const GROUP: &str = "billing";
 /// A group that also commits in the target.
@@ -95,6 +95,10 @@ impl Log {
     /// Elects a leader that lacks the last batch.
     fn lose_last_batch(&mut self) {
         self.epoch += 1;
+        self.remove_last_batch();
+    }
+
+    fn remove_last_batch(&mut self) {
         let end = self.batches.keys().nth_back(1).copied().unwrap_or(0);
         if end >= self.start {
             self.end = end;
@@ -131,8 +135,12 @@ pub(super) struct Topic {
 #[derive(Debug, Default)]
 pub(super) struct SourceModel {
     pub(super) topics: BTreeMap<&'static str, Topic>,
-    /// What topics held before they were truncated or re-created.
+    /// What topics held before they were truncated, rolled back or re-created.
     pub(super) former: Vec<Topic>,
+    /// When each topic was last rolled back, by its ID.
+    pub(super) rolled_back_ms: BTreeMap<SourceTopicId, i64>,
+    /// A restart ends all connections.
+    pub(super) restarts: u64,
     /// The offset that every group committed in the first partition of [`INPUT`], by time.
     pub(super) commits: BTreeMap<i64, u64>,
     /// Whether the groups are missing from the list, as they are between coordinators.
@@ -240,8 +248,26 @@ impl World {
                 source.create(FRAGILE);
                 events.push("source topics re-created");
             }
+            291..294 if is_at_risk => self.roll_back_source(),
             _ => {}
         }
+    }
+
+    /// Restarts the source with an earlier state of [`FRAGILE`], whose leader epoch repeats. Its log
+    /// becomes shorter, as long as it was, or longer.
+    fn roll_back_source(&mut self) {
+        let Self { source, random, events, .. } = self;
+        let former = source.topics[FRAGILE].clone();
+        source.rolled_back_ms.insert(former.id, self.now_ms);
+        source.former.push(former);
+        for _ in 0..random.random_range(1..4) {
+            source.logs(FRAGILE)[0].remove_last_batch();
+        }
+        for _ in 0..random.random_range(0..6) {
+            source.publish(FRAGILE, 0, false, self.now_ms);
+        }
+        source.restarts += u64::from(self.bug != Some(Bug::RollbackUnchecked));
+        events.push("source logs rolled back");
     }
 
     /// Stops the clients, which leave committed records behind an open transaction.
@@ -285,7 +311,7 @@ impl Sources for Handle {
 
 impl SourceCluster for Handle {
     fn metadata<'a>(&'a self, topics: Option<&'a [String]>) -> SourceCall<'a, SourceMetadata> {
-        self.read_source(move |source| {
+        let response = self.read_source(move |source| {
             let all: Vec<String> = source.topics.keys().map(|name| (*name).to_owned()).collect();
             let describe = |topic: &Topic| SourceTopic {
                 id: topic.id,
@@ -296,6 +322,13 @@ impl SourceCluster for Handle {
             let topics =
                 names.map(|name| (name.clone(), source.topic(name).map(describe))).collect();
             SourceMetadata { topics, ..SourceMetadata::default() }
+        });
+        Box::pin(async move {
+            let metadata = response.await?;
+            if let Some(node) = self.node {
+                self.lock().observe_metadata(node, &metadata);
+            }
+            Ok(metadata)
         })
     }
 
@@ -355,7 +388,9 @@ impl SourceCluster for Handle {
     }
 
     fn connect(&self, broker: BrokerId) -> SourceCall<'_, Box<dyn FetchConnection>> {
-        let connection: Box<dyn FetchConnection> = Box::new(Connection::new(self.clone(), broker));
-        self.read_source(move |_| connection)
+        self.read_source(move |source| {
+            Box::new(Connection::new(self.clone(), broker, source.restarts))
+                as Box<dyn FetchConnection>
+        })
     }
 }

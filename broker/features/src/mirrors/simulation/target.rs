@@ -9,7 +9,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::future::{Either, select};
 use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{MirrorPartitionCall, MirrorPartitionReport, MirroredOffsets};
+use highwater_proto::internal::{
+    MirrorPartitionCall, MirrorPartitionReport, MirroredLetters, MirroredOffsets,
+};
 use highwater_proto::v1::MirrorProblem;
 use rand::Rng;
 
@@ -37,6 +39,8 @@ pub(super) struct TargetModel {
     pub(super) unused_raft_groups: Vec<GroupId>,
     /// The leaders that requests reach in this slice.
     pub(super) leaders: BTreeMap<GroupId, (PartitionHandle, MirrorPartitionReport)>,
+    /// The requests for comparisons that reach the leaders in the next slice.
+    pub(super) tickets: BTreeMap<GroupId, u64>,
     /// Each group's offset in the first partition of [`INPUT`].
     pub(super) offsets: BTreeMap<String, CommittedOffset>,
     delayed: Vec<MirroredOffsets>,
@@ -52,9 +56,9 @@ impl TargetModel {
         let patterns = TopicPatterns::new(vec!["*".into()]).expect("the pattern is valid");
         let mirror =
             Arc::new(MirrorView { patterns, is_discovering: true, ..MirrorView::default() });
-        let (topics, unused_raft_groups, leaders, offsets, delayed) = Default::default();
-        let local = LocalMirror { mirror, topics };
-        Self { local, unused_raft_groups, leaders, offsets, delayed, last_block: 0 }
+        let (topics, unused_raft_groups, leaders, tickets, offsets, delayed) = Default::default();
+        let local = LocalMirror { mirror, topics, can_record: true };
+        Self { local, unused_raft_groups, leaders, tickets, offsets, delayed, last_block: 0 }
     }
 
     /// Returns the source's partition that a Raft group copies.
@@ -107,7 +111,13 @@ impl World {
                     state: MirrorState::Mirroring,
                     failure: String::new(),
                 });
-                let topic = LocalTopic { mirrored, view: Arc::new(view), queues: BTreeSet::new() };
+                let topic = LocalTopic {
+                    mirrored,
+                    view: Arc::new(view),
+                    queues: BTreeSet::new(),
+                    letter_topics: BTreeMap::new(),
+                    was_tiered: false,
+                };
                 local.topics.insert(name.clone(), topic);
                 self.target.grow(&name, partitions)?;
             }
@@ -121,8 +131,13 @@ impl World {
                 if local.topics[&topic.name].mirrored.state == MirrorState::Mirroring {
                     self.check_failure(&topic, &why);
                     self.target.advance(&topic.name, MirrorState::Failed);
+                    let failed = self.target.local.topics.get_mut(&topic.name);
+                    Arc::make_mut(&mut failed.expect("the topic exists").mirrored).failure = why;
                     self.events.push("topics failed");
                 }
+            }
+            MetadataChange::SaveSurvey(survey) => {
+                Arc::make_mut(&mut local.mirror).survey = Some(Arc::new(survey));
             }
             MetadataChange::SaveRecoveryPoint(point_ms) => {
                 Arc::make_mut(&mut local.mirror).recovery_point_ms = Some(point_ms);
@@ -147,7 +162,11 @@ impl World {
             return false;
         }
         selected.keys().for_each(|name| self.target.advance(name, MirrorState::Stopping));
-        Arc::make_mut(&mut self.target.local.mirror).is_discovering = !stop.is_whole;
+        let mirror = Arc::make_mut(&mut self.target.local.mirror);
+        mirror.is_discovering = !stop.is_whole;
+        if stop.is_whole || !selected.is_empty() {
+            mirror.record_stop(stop);
+        }
         self.events.push(if stop.is_failover { "failovers" } else { "promotions" });
         true
     }
@@ -207,8 +226,11 @@ impl Handle {
                 self.lock().check_trim(call.raft_group, offset);
                 leader.trim_mirrored(offset).await.ok()?;
             }
+            Some(Change::Compare(ticket)) => {
+                self.lock().target.tickets.insert(call.raft_group, ticket);
+            }
             Some(Change::Stop(_)) => _ = leader.stop_mirror().await.ok()?,
-            Some(Change::Floor(_)) | None => {}
+            Some(Change::Floor(_) | Change::Inspect(_)) | None => {}
         }
         self.transmit().await.then_some((call.raft_group, report))
     }
@@ -270,6 +292,10 @@ impl Target for Handle {
             self.lock().check_within_copy(topic.partitions[0].group, floors[&0]);
             Ok(())
         })
+    }
+
+    fn store_letters(&self, _letters: Vec<MirroredLetters>) -> BoxFuture<'_, TargetResult<()>> {
+        Box::pin(async move { unreachable!("this source has no dead letters") })
     }
 
     fn import_schemas(&self) -> BoxFuture<'_, Vec<MirrorProblem>> {

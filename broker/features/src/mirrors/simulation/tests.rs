@@ -17,6 +17,8 @@ const EXPECTED: &[(&str, u64)] = &[
     ("epochs checked", 100),
     ("fetches on a stale route", 100),
     ("fetches out of range", 1),
+    ("source logs rolled back", 1),
+    ("reports checked", 100),
     ("offsets stored", 30),
     ("offsets delayed", 1),
     ("controllers started", 50),
@@ -93,6 +95,26 @@ fn assert_detects(invariant: Invariant, bug: Bug) {
 #[test]
 fn m1_detects_a_copied_aborted_transaction() {
     assert_detects(Invariant::M1, Bug::AbortedCopied);
+}
+
+#[test]
+fn m1_detects_a_copy_that_continues_after_a_rollback() {
+    assert_detects(Invariant::M1, Bug::RollbackUnchecked);
+}
+
+#[test]
+fn unknown_lag_that_is_reported_as_zero_is_detected() {
+    assert_detects(Invariant::Lag, Bug::UnknownLagIsZero);
+}
+
+#[test]
+fn route_that_outlives_its_metadata_is_detected() {
+    assert_detects(Invariant::Routes, Bug::OldRouteKept);
+}
+
+#[test]
+fn failover_that_hides_a_failed_topic_is_detected() {
+    assert_detects(Invariant::Report, Bug::FailedTopicUnreported);
 }
 
 #[test]

@@ -188,6 +188,32 @@ async fn invalid_topics_get_the_same_error_codes_as_in_kafka() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn validating_new_partitions_checks_the_partition_limit() {
+    let broker = TestBroker::start_with(|config| {
+        config.kafka.listen = Some("127.0.0.1:0".into());
+        config.limits.partitions = 100;
+    })
+    .await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
+    assert_eq!(conn.create(vec![topic("small", 1, 1)], false).await, [(0, 1)]);
+    let mut codes = Vec::new();
+    for (count, validate_only) in [(2, true), (101, true), (101, false)] {
+        let topic = CreatePartitionsTopic::default()
+            .with_name(topic_name("small"))
+            .with_count(count)
+            .with_assignments(None);
+        let request = CreatePartitionsRequest::default()
+            .with_topics(vec![topic])
+            .with_validate_only(validate_only);
+        let request = RequestKind::CreatePartitions(request);
+        let response = conn.send_request(ApiKey::CreatePartitions, 1, request).await;
+        let ResponseKind::CreatePartitions(response) = response else { unreachable!() };
+        codes.push(response.results[0].error_code);
+    }
+    assert!(codes[0] == 0 && codes[1] != 0 && codes[1] == codes[2], "{codes:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn kafka_only_settings_are_stored_and_lists_support_append_and_subtract() {
     let broker = start().await;
     let mut conn = KafkaConnection::connect_to(&broker).await;

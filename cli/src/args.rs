@@ -37,7 +37,7 @@ pub(crate) use cluster::Cluster;
 pub(crate) use dead_letters::{GroupLetterArgs, LetterArgs};
 pub(crate) use mirror::{Mirror, MirrorDefinition, MirrorStop};
 pub(crate) use queue::{ConsumeQueue, MessageArgs, Queue};
-pub(crate) use remote::Remote;
+pub(crate) use remote::{ListRemote, Remote, TakeOverRemote};
 pub(crate) use schedule::{Schedule, ScheduleArgs};
 pub(crate) use schema::{Schema, SchemaFile, SchemaImport};
 pub(crate) use transaction::{Transaction, TransactionFilterArgs};
@@ -209,6 +209,9 @@ pub(crate) struct Apply {
     /// When a queue's filter changes, discard the waiting messages that it does not match.
     #[arg(long)]
     pub(crate) discard_waiting: bool,
+    /// Apply only the files' recurring schedules, for example after a failover.
+    #[arg(long, conflicts_with_all = ["prune", "discard_waiting"])]
+    pub(crate) only_schedules: bool,
     /// YAML or JSON files, or directories containing them; - reads standard input.
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,

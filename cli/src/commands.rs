@@ -23,6 +23,8 @@ mod queue_update;
 mod quota;
 mod recover;
 mod remote;
+mod remote_list;
+mod remote_owner;
 mod schedule;
 mod schema;
 mod service;
@@ -245,12 +247,22 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
             health::check_safe_to_stop(session, node, wait, out).await
         }
         Cluster::Health { wait, out, .. } => health::health(session, wait, out).await,
-        Cluster::Recover { all: true, topic, from, dry_run, out, .. } => {
-            recover::all::run(session, topic, from, dry_run, out).await
-        }
-        Cluster::Recover { topic, partition, from, out, .. } => {
-            let lost_partition = topic.as_deref().zip(partition);
-            recover::run(session, lost_partition, from, out).await
+        Cluster::Recover {
+            topic,
+            partition,
+            all,
+            dry_run,
+            from,
+            abandon_uploads,
+            prefer_uploads,
+            out,
+            ..
+        } => {
+            let choice = recover::uploads_choice(abandon_uploads, prefer_uploads);
+            if all {
+                return recover::all::run(session, topic, from, choice, dry_run, out).await;
+            }
+            recover::run(session, topic.as_deref().zip(partition), from, choice, out).await
         }
         Cluster::Members { out } => cluster::members(session, out).await,
         Cluster::TransferLeader { topic, partition, to, out } => {

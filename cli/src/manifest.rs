@@ -272,6 +272,12 @@ pub(crate) fn matches_any(patterns: &[String], name: &str) -> bool {
 }
 
 impl Manifest {
+    /// Drops every declaration except the schedules.
+    pub(crate) fn into_schedules(self) -> Self {
+        let Self { schedules, origins, gaps, .. } = self;
+        Self { schedules, origins, gaps, ..Self::default() }
+    }
+
     /// Reads and merges the given files, and the files in the given directories.
     pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
         let (files, gaps) = files::expand(paths)?;

@@ -6,6 +6,7 @@
 mod config;
 mod diagnosis;
 pub mod format;
+pub mod inventory;
 mod memory;
 #[cfg(feature = "s3")]
 mod s3;

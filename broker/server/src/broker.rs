@@ -452,6 +452,7 @@ fn open_store(config: &Config, seed: u64) -> Result<Option<TieringOptions>, Star
     let Some(store) = store else { return Ok(None) };
     Ok(Some(TieringOptions {
         url: store.url.to_string(),
+        scrub_interval: config.remote.scrub_interval(),
         store: store.open().map_err(|error| invalid(error.message))?,
         timing: Timing {
             upload_wait_max: Duration::from_millis(config.remote.upload_ms_max),

@@ -209,6 +209,7 @@ pub(crate) async fn call(channel: Channel, path: &str, key: Option<&str>) -> Res
 const OPEN_TO_ALL: &[&str] = &[
     "AccessService/Explain",
     "AccessService/GetAuth",
+    "BackupService/CheckVisibility",
     "ClusterService/GetCluster",
     "ClusterService/GetMetadata",
     "ClusterService/WatchMetadata",
@@ -220,6 +221,7 @@ const OPEN_TO_ALL: &[&str] = &[
     "QueueAdminService/Search",
     "QueueService/List",
     "RegistryService/Renew",
+    "RemoteScrubService/List",
     "RemoteService/GetStatus",
     "ScheduleDetailService/List",
     "ScheduleService/List",

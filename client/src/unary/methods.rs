@@ -37,6 +37,7 @@ methods! {
     BacklogService.ListPendingOffsets(ListPendingOffsetsRequest) -> ListPendingOffsetsResponse;
     BacklogService.Measure(BacklogServiceMeasureRequest) -> BacklogServiceMeasureResponse;
     BackupService.CheckCapacity(CheckCapacityRequest) -> CheckCapacityResponse;
+    BackupService.CheckVisibility(CheckVisibilityRequest) -> CheckVisibilityResponse;
     BackupService.GetPartitionCut(GetPartitionCutRequest) -> GetPartitionCutResponse;
     BackupService.PauseCommits(PauseCommitsRequest) -> PauseCommitsResponse;
     BackupService.ResumeCommits(ResumeCommitsRequest) -> ResumeCommitsResponse;
@@ -74,6 +75,7 @@ methods! {
     MirrorService.List(ListMirrorsRequest) -> ListMirrorsResponse;
     MirrorService.ListReadOnlyTopics(ListReadOnlyTopicsRequest) -> ListReadOnlyTopicsResponse;
     MirrorService.Promote(PromoteMirrorRequest) -> MirrorResponse;
+    MirrorVerificationService.Verify(VerifyMirrorRequest) -> MirrorVerification;
     QueueAdminService.Browse(BrowseQueueRequest) -> BrowseQueueResponse;
     QueueAdminService.Describe(DescribeQueueRequest) -> DescribeQueueResponse;
     QueueAdminService.Purge(PurgeQueueRequest) -> PurgeQueueResponse;
@@ -91,12 +93,17 @@ methods! {
     QueueService.Seek(QueueServiceSeekRequest) -> QueueServiceSeekResponse;
     QueueService.Skip(QueueServiceSkipRequest) -> QueueServiceSkipResponse;
     QueueService.Update(QueueServiceUpdateRequest) -> QueueServiceUpdateResponse;
+    RecoveryService.Recover(RecoveryServiceRecoverRequest) -> RecoveryServiceRecoverResponse;
     RecurringScheduleService.Declare(DeclareScheduleRequest) -> DeclareScheduleResponse;
     RegistryService.Deregister(RegistryServiceDeregisterRequest)
         -> RegistryServiceDeregisterResponse;
     RegistryService.List(RegistryServiceListRequest) -> RegistryServiceListResponse;
     RegistryService.Register(RegistryServiceRegisterRequest) -> RegistryServiceRegisterResponse;
     RegistryService.Renew(RegistryServiceRenewRequest) -> RegistryServiceRenewResponse;
+    RemoteOwnerService.PlanTakeOver(PlanRemoteTakeOverRequest) -> PlanRemoteTakeOverResponse;
+    RemoteOwnerService.TakeOver(TakeOverRemoteRequest) -> TakeOverRemoteResponse;
+    RemoteScrubService.Check(RemoteScrubServiceCheckRequest) -> RemoteScrubServiceCheckResponse;
+    RemoteScrubService.List(ListScrubsRequest) -> ListScrubsResponse;
     RemoteService.Check(CheckRemoteRequest) -> CheckRemoteResponse;
     RemoteService.GetStatus(GetRemoteStatusRequest) -> GetRemoteStatusResponse;
     ReplicationService.SetReplicationFactor(SetReplicationFactorRequest)

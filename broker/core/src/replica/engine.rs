@@ -507,6 +507,11 @@ impl Engine {
         self.inner.replicas.for_each(|_, replica| replica.attach_downloader(downloader));
     }
 
+    /// Returns the store that replicas read from, if the node has one.
+    pub(crate) fn remote_store(&self) -> Option<Arc<dyn highwater_remote::Store>> {
+        self.inner.downloader.get().map(|downloader| downloader.store())
+    }
+
     /// Makes the compactor ask for a partition's current settings before each pass.
     pub(crate) fn settings_requests(&self) -> tokio::sync::mpsc::Receiver<SettingsRequest> {
         self.inner.settings_source.connect()

@@ -226,8 +226,7 @@ impl NodeService {
         request: Request<internal::GetCopiesRequest>,
     ) -> Result<Response<internal::GetCopiesResponse>, Status> {
         self.check(&request)?;
-        let copies = self.node().copies_here(request.get_ref().group_id).await;
-        Ok(Response::new(internal::GetCopiesResponse { copies }))
+        Ok(Response::new(self.node().get_copies(request.get_ref().group_id).await))
     }
 
     async fn recover_group(

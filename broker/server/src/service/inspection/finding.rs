@@ -17,6 +17,8 @@ pub(crate) const UNMATCHED_MESSAGES: &str = "unmatched_messages";
 pub(super) enum Kind {
     NodeDown,
     ClusterProblem,
+    ObjectsDamaged,
+    RemoteNotOwned,
     RemoteProblem,
     UploadsStalled,
     MirrorDegraded,
@@ -27,6 +29,7 @@ pub(super) enum Kind {
     SchedulesLate,
     UnmirroredOffsets,
     SkippedOffsets,
+    RetentionSuspended,
     MirrorBehind,
     TransactionOpen,
     GroupBlocked,
@@ -60,6 +63,8 @@ impl Kind {
         match self {
             Self::NodeDown => ("node_down", "critical"),
             Self::ClusterProblem => ("cluster_problem", "critical"),
+            Self::ObjectsDamaged => ("objects_damaged", "critical"),
+            Self::RemoteNotOwned => ("remote_not_owned", "critical"),
             Self::RemoteProblem => ("remote_problem", "critical"),
             Self::UploadsStalled => ("uploads_stalled", "critical"),
             Self::MirrorDegraded => ("mirror_degraded", "critical"),
@@ -70,6 +75,7 @@ impl Kind {
             Self::SchedulesLate => ("schedules_late", "critical"),
             Self::UnmirroredOffsets => ("unmirrored_offsets", "warning"),
             Self::SkippedOffsets => ("skipped_offsets", "warning"),
+            Self::RetentionSuspended => ("retention_suspended", "warning"),
             Self::MirrorBehind => ("mirror_behind", "warning"),
             Self::TransactionOpen => ("transaction_open", "warning"),
             Self::GroupBlocked => ("group_blocked", "warning"),

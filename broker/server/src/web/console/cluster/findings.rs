@@ -110,7 +110,7 @@ fn path(finding: &v1::Finding) -> Option<String> {
         }
         ("queue", _) => paths::queue(name, ""),
         ("mirror", _) => paths::mirror(name, ""),
-        ("topic", "uploads_stalled") => paths::topic(name, "/partitions"),
+        ("topic", "uploads_stalled" | "objects_damaged") => paths::topic(name, "/partitions"),
         ("topic", _) => paths::topic(name, ""),
         ("group", _) => format!("/groups/{encoded}"),
         ("transaction", _) => format!("/transactions/{encoded}"),

@@ -23,7 +23,7 @@ default_tier=(
 full_tier=(
     "${default_tier[@]}"
     asan tutorialbuild tutorial generated fuzzbuild cargoinstall crates shop quotas httpclients
-    kafkadiff kafkasuites kafkacopy ecosystem schemasuites avro
+    kafkadiff kafkasuites kafkacopy ecosystem schemasuites avro stores
 )
 
 # Brokers under test mostly wait, so some steps run in lanes, beside the others. Each lane runs its
@@ -56,7 +56,7 @@ declare -A paths=(
     [http]="$web_paths deploy/nginx/"
     [typescript]="$web_paths eslint.config.mjs client/typescript/ examples/shop/shipping/"
     [console]=$web_paths
-    [packages]='deploy/ docs/ broker/server/src/config broker/server/src/http broker/core/src/metrics'
+    [packages]='cli/ deploy/ docs/ broker/server/src/config broker/server/src/http broker/core/src/metrics'
     [portable]="$broker_paths cli/"
     [upgrade]="$broker_paths client/ cli/"
     [storeddata]="$broker_paths client/ cli/"
@@ -329,6 +329,12 @@ step_storeddata() { NO_BUILD=1 scripts/stored-data; }
 
 # Tiered storage and backups against MinIO.
 step_objectstorage() { NO_BUILD=1 scripts/object-storage/check; }
+
+# The same check against SeaweedFS, and mocks of other stores.
+step_stores() {
+    local store
+    for store in seaweedfs object-lock ceph r2; do NO_BUILD=1 scripts/object-storage/check "$store"; done
+}
 
 # The Rust tutorial as a project outside this workspace, with and without its raft patch.
 step_patch() { scripts/tutorial --resolve-only; }

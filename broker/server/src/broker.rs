@@ -15,6 +15,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::cluster::peer::PeerEvents;
 use crate::cluster::peer::PeerStreams;
 use crate::cluster::{
     FEATURE_LEVEL, Node, NodeConfig, NodeDeps, NodeExtensions, NodeId, StartError,
@@ -26,7 +27,7 @@ use crate::env::{Clock, SystemClock, Tasks, random_seed};
 use crate::kafka::client::KafkaSources;
 use crate::metrics::Metrics;
 use crate::net::{Certificates, ConnectionLimiter, NodeTls, wait_until_set};
-use crate::rpc::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Preflight, Servers};
+use crate::rpc::{CopyGuard, Dialer, GrpcPeerCalls, GrpcPeerStreams, Preflight, Servers};
 use crate::service::{FaultHook, Provider, Service, ServiceDeps};
 use crate::tiering::{TieringOptions, Timing};
 use crate::time::ClusterClock;
@@ -181,7 +182,8 @@ impl Broker {
             tasks.clone(),
             closing_receiver.clone(),
         ));
-        let dialer = Dialer::new(tls.nodes.clone(), tasks.clone());
+        let guard = Arc::new(CopyGuard::new());
+        let dialer = Dialer::new(tls.nodes.clone(), tasks.clone()).guarded_by(Arc::clone(&guard));
         let streams = Arc::new(GrpcPeerStreams::new(tasks.clone(), dialer.clone()));
         let calls = Arc::new(GrpcPeerCalls::new(dialer, Arc::clone(&streams)));
         let deps = NodeDeps {
@@ -207,6 +209,7 @@ impl Broker {
         let node =
             tasks.run_blocking(move || Node::start_with(node_config, deps, extensions)).await;
         let node = node.map_err(|error| StartError::Io(io::Error::other(error)))??;
+        guard.set_incarnation(node.own_hello(0).incarnation);
         streams.set_events(Arc::new(node.clone()));
         let file_demand = Arc::clone(&limiter).follow(node.file_demand());
         tasks.spawn(run_until_closed(closing_receiver.clone(), file_demand));
@@ -228,8 +231,13 @@ impl Broker {
         };
         let service = Arc::new(Service::start(deps, provider, traces));
         let _ = service_slot.set(Arc::clone(&service));
-        let servers =
-            Servers::new(Arc::clone(&service), limiter, tls.clone(), closing_receiver.clone());
+        let servers = Servers::new(
+            Arc::clone(&service),
+            limiter,
+            tls.clone(),
+            guard,
+            closing_receiver.clone(),
+        );
         servers.set_serving(false);
         let (ready_sender, ready) = watch::channel(false);
         let broker = Self {

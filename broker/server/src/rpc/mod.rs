@@ -50,7 +50,7 @@ use tonic::service::Routes;
 use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
 
-pub(crate) use peers::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Preflight};
+pub(crate) use peers::{CopyGuard, Dialer, GrpcPeerCalls, GrpcPeerStreams, Preflight};
 pub(crate) use preface::HTTP2_PREFACE;
 pub(crate) use serve::serve_http2;
 
@@ -141,6 +141,7 @@ pub(crate) struct Servers {
     is_serving: watch::Sender<bool>,
     closing: watch::Receiver<bool>,
     tls: Certificates,
+    copy_guard: Arc<CopyGuard>,
 }
 
 impl Servers {
@@ -150,6 +151,7 @@ impl Servers {
         service: Arc<Service>,
         connections: Arc<ConnectionLimiter>,
         tls: Certificates,
+        copy_guard: Arc<CopyGuard>,
         closing: watch::Receiver<bool>,
     ) -> Self {
         let config = &service.config.limits;
@@ -175,7 +177,7 @@ impl Servers {
             handshake_log: LogThrottle::new(Arc::clone(&service.clock)),
         };
         let (is_serving, limits) = (watch::Sender::new(false), Arc::new(limits));
-        Self { service, limits, is_serving, closing, tls }
+        Self { service, limits, is_serving, closing, tls, copy_guard }
     }
 
     /// Returns the connection limits shared by all protocols.
@@ -248,7 +250,8 @@ impl Servers {
         let in_flight = Arc::new(context.service.produce().forwarded_in_flight(node_bytes));
         let closing = self.closing.clone();
         let mut calls = Calls::new(INTERNAL_MESSAGE_BYTES_MAX);
-        peers::NodeService { context, in_flight: Arc::clone(&in_flight) }
+        let copy_guard = Arc::clone(&self.copy_guard);
+        peers::NodeService { context, in_flight: Arc::clone(&in_flight), copy_guard }
             .register_methods(&mut calls);
         peers::RaftTransport::new(&self.service, closing).register_methods(&mut calls);
         let handler =

@@ -1,5 +1,7 @@
 //! Restarted nodes find each other at new addresses and never serve stale metadata.
 
+use std::process::Command;
+
 use highwater_proto::v1;
 use highwater_testing::free_address;
 
@@ -191,4 +193,37 @@ async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
         nodes.broker(5).node().other_clusters().is_empty()
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_of_a_running_cluster_stays_out_of_it() {
+    let (mut original, mut copy) = (Nodes::start(|_| {}).await, Nodes::prepare(|_| {}));
+    create(&original, 1, 3).await;
+    original.clients(0).publish("orders", 0, &["both"]).await;
+    original.stop_all().await;
+    for index in 0..3 {
+        let from = original.config(index).node.data_dir.join(".");
+        let to = &copy.config(index).node.data_dir;
+        assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
+    }
+    original.run_all().await;
+    original.clients(0).publish("orders", 0, &["original"]).await;
+
+    // First with the original's seeds, as if its configuration had been copied too.
+    let own_seeds = std::mem::replace(&mut copy.config(0).node.seeds, original.seeds());
+    copy.run(0).await;
+    copy.wait_until_blocked_by(0, &["is a copy of the node that is running at"]).await;
+    copy.stop(0).await;
+    copy.config(0).node.seeds = own_seeds;
+    // At a later start, a node still begins with the addresses of its bootstrap record.
+    for value in ["copy", "again"] {
+        copy.run_all().await;
+        copy.clients(0).publish("orders", 0, &[value]).await;
+        assert_eq!(values(&copy.fetch_all(0, "orders").await)[..2], ["both", "copy"]);
+        copy.stop_all().await;
+    }
+    original.clients(0).publish("orders", 0, &["later"]).await;
+    assert_eq!(values(&original.fetch_all(0, "orders").await), ["both", "original", "later"]);
+    let view = original.broker(0).node().view();
+    assert!(view.nodes.values().map(|node| &node.internal_address).eq(&original.seeds()));
 }

@@ -65,7 +65,8 @@ impl Servers {
         let listener = format!("unix:{}", path.unwrap_or(configured).display());
         let router = Router {
             service: Arc::clone(&self.service),
-            dialer: Dialer::new(self.tls.nodes.clone(), self.service.tasks.clone()),
+            dialer: Dialer::new(self.tls.nodes.clone(), self.service.tasks.clone())
+                .guarded_by(Arc::clone(&self.copy_guard)),
             closing: self.closing.clone(),
             local: self.client_services(FORWARDING_LISTENER),
             untargeted: self.client_services(&listener),

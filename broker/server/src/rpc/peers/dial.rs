@@ -19,6 +19,7 @@ use tonic::transport::{Channel, Endpoint, Error};
 use tower::ServiceExt;
 use tower::util::ServiceFn;
 
+use super::copy_guard::CopyGuard;
 use super::failures::tls_error;
 use super::inline_executor::InlineExecutor;
 use crate::cluster::NodeId;
@@ -50,6 +51,7 @@ pub(crate) struct Dialer {
     /// Runs connections instead of `tasks`.
     executor: Option<InlineExecutor>,
     sockets: HttpConnector<CachingResolver>,
+    guard: Option<Arc<CopyGuard>>,
 }
 
 impl Dialer {
@@ -57,7 +59,12 @@ impl Dialer {
     pub(crate) fn new(tls: Option<Arc<NodeTls>>, tasks: Tasks) -> Self {
         let stage = tls.as_ref().map_or(TlsStage::Off, |tls| TlsStage::On(tls.mode()));
         let sockets = CachingResolver::new().connector(CONNECT_TIMEOUT);
-        Self { tls, stage, tasks, executor: None, sockets }
+        Self { tls, stage, tasks, executor: None, sockets, guard: None }
+    }
+
+    /// Returns a dialer whose connections `guard` must allow. A running node uses only those.
+    pub(crate) fn guarded_by(self, guard: Arc<CopyGuard>) -> Self {
+        Self { guard: Some(guard), ..self }
     }
 
     /// Returns a dialer for one connection, and the new executor that will run it.
@@ -99,9 +106,22 @@ impl Dialer {
             let (dialer, to, nodes) = (dialer.clone(), to.clone(), nodes_at(&to));
             // This error type lets callers recognize that nothing was sent.
             let not_sent = |error: io::Error| ConnectError(error.into());
-            async move { dialer.open(&to, &nodes).await.map_err(not_sent) }.boxed()
+            async move { dialer.open_guarded(&to, &nodes).await.map_err(not_sent) }.boxed()
         };
         tower::service_fn(Box::new(connect))
+    }
+
+    async fn open_guarded(
+        &self,
+        address: &str,
+        nodes: &[NodeId],
+    ) -> io::Result<TokioIo<PlainOrTls>> {
+        // First, so that a dead address costs one timeout.
+        let connection = self.open(address, nodes).await?;
+        if let Some(guard) = &self.guard {
+            guard.check(&Self { guard: None, executor: None, ..self.clone() }, address).await?;
+        }
+        Ok(connection)
     }
 
     /// Opens a connection. Name resolution, connecting and the TLS handshake each have a timeout.
@@ -127,7 +147,7 @@ impl Dialer {
         }
     }
 
-    async fn open_socket(&self, address: &str) -> io::Result<TcpStream> {
+    pub(super) async fn open_socket(&self, address: &str) -> io::Result<TcpStream> {
         let to = format!("http://{address}").parse::<Uri>().map_err(io::Error::other)?;
         Ok(self.sockets.clone().oneshot(to).await.map_err(io::Error::other)?.into_inner())
     }

@@ -5,6 +5,7 @@
 
 mod admin_socket;
 mod batches;
+mod copy_guard;
 mod dial;
 pub(super) mod failures;
 mod inline_executor;
@@ -17,6 +18,7 @@ mod probe;
 mod raft_transport;
 mod sender;
 
+pub(crate) use copy_guard::CopyGuard;
 pub(crate) use dial::Dialer;
 pub(super) use nodes::NodeService;
 pub(crate) use peer_calls::GrpcPeerCalls;

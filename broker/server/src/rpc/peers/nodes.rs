@@ -11,6 +11,7 @@ use highwater_proto::isolation::Isolation;
 use highwater_proto::{internal, v1};
 use tonic::{Request, Response, Status};
 
+use super::copy_guard::CopyGuard;
 use super::sender::{Sender, check_node};
 use super::{node_methods, probe};
 use crate::cluster::{Node, was_removed};
@@ -26,6 +27,7 @@ pub(in crate::rpc) struct NodeService {
     pub(in crate::rpc) context: ListenerContext,
     /// Limits the publishes in flight that other nodes forward.
     pub(in crate::rpc) in_flight: Arc<InFlight>,
+    pub(in crate::rpc) copy_guard: Arc<CopyGuard>,
 }
 
 impl NodeService {
@@ -118,7 +120,8 @@ impl NodeService {
             request.member.filter(|it| check_node(certificate_node, it.node_id).is_ok());
         let mut response = Response::new(self.node().founding_state(&request));
         let stage = self.context.service.config.tls_stage();
-        probe::insert_report(response.metadata_mut(), stage, &self.node().shared_view());
+        let view = self.node().shared_view();
+        probe::insert_report(response.metadata_mut(), stage, &view, self.copy_guard.instance);
         Ok(response)
     }
 

@@ -4,7 +4,9 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::{GetFoundingStateRequest, GetFoundingStateResponse, NodeImage};
+use highwater_proto::internal::{
+    FoundingMember, GetFoundingStateRequest, GetFoundingStateResponse, NodeImage,
+};
 use highwater_proto::v1::AuthState;
 use highwater_transport::any_message::{AnyMessage, RawCodec};
 use http::uri::PathAndQuery;
@@ -24,16 +26,22 @@ const TLS_STAGE: &str = "highwater-internal-tls";
 const CLUSTER_LEVEL: &str = "highwater-cluster-feature-level";
 /// Present while authorization is on.
 const AUTH_ON: &str = "highwater-auth-on";
+const INSTANCE: &str = "highwater-instance";
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a running node reports. Versions before 0.4.0 report only the members.
+/// What a running node reports. Versions before 0.4.0 report only themselves and the
+/// members.
 #[derive(Debug)]
 pub(super) struct PeerReport {
     pub(super) stage: TlsStage,
     pub(super) cluster_level: Option<u32>,
     pub(super) is_auth_on: bool,
     pub(super) members: Vec<NodeImage>,
+    /// The node itself.
+    pub(super) member: FoundingMember,
+    /// A random number of the running broker, from version 0.5.0 on.
+    pub(super) instance: Option<u64>,
 }
 
 /// Why a node sent no report.
@@ -47,6 +55,8 @@ pub(super) enum ProbeError {
     Certificate(String),
     #[error("{0}")]
     Unreachable(String),
+    #[error("no response within {RESPONSE_TIMEOUT:?}")]
+    Silent,
 }
 
 impl ProbeError {
@@ -54,7 +64,7 @@ impl ProbeError {
     pub(super) fn stage(&self) -> Option<TlsStage> {
         match self {
             Self::WrongProtocol(stage) => Some(*stage),
-            Self::Certificate(_) | Self::Unreachable(_) => None,
+            Self::Certificate(_) | Self::Unreachable(_) | Self::Silent => None,
         }
     }
 
@@ -71,7 +81,13 @@ impl ProbeError {
 }
 
 /// Adds this node's report to a response.
-pub(super) fn insert_report(metadata: &mut MetadataMap, stage: TlsStage, view: &SharedView) {
+pub(super) fn insert_report(
+    metadata: &mut MetadataMap,
+    stage: TlsStage,
+    view: &SharedView,
+    instance: u64,
+) {
+    metadata.insert(INSTANCE, instance.into());
     metadata.insert(TLS_STAGE, MetadataValue::from_static(stage.name()));
     metadata.insert(CLUSTER_LEVEL, view.feature_level.into());
     if view.access.state() == AuthState::On {
@@ -100,9 +116,7 @@ impl Dialer {
                 Some(stage) => ProbeError::WrongProtocol(stage),
                 None => ProbeError::Unreachable(status.message().to_owned()),
             }),
-            Err(_) => {
-                Err(ProbeError::Unreachable(format!("no response within {RESPONSE_TIMEOUT:?}")))
-            }
+            Err(_) => Err(ProbeError::Silent),
         }
     }
 
@@ -131,6 +145,8 @@ impl Dialer {
             cluster_level: header(CLUSTER_LEVEL).and_then(|text| text.parse().ok()),
             is_auth_on: header(AUTH_ON).is_some(),
             members: state.nodes,
+            member: state.member.unwrap_or_default(),
+            instance: header(INSTANCE).and_then(|text| text.parse().ok()),
         })
     }
 }

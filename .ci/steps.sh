@@ -361,7 +361,7 @@ step_chaos() {
 # All features at once, checked against a ledger.
 step_combined() {
     local rounds=evolve_schema+add_partitions+change_permissions+read_errors+no_permission,change_filter+restore,clock_ahead
-    [ "$tier" != full ] || rounds+=,recover_tiered+migrate+roll_back_source,copy_cluster+copy_starts_first,switch_over,fail_over
+    [ "$tier" != full ] || rounds+=,recover_tiered+migrate+roll_back_source,copy_cluster+copy_starts_first,change_filter+switch_over,change_filter+fail_over
     NO_BUILD=1 scripts/chaos --clients combined --seed 1 --steps "$rounds"
 }
 

@@ -48,11 +48,35 @@ fn waiting_dead_letters_survive_a_promotion_and_closed_ones_stay_closed() {
 
     run(&target, "topic delete work.dead-letter --yes");
     run(&target, "mirror alter old --topics shop.* --topics work.*");
+    let promoted = target.cli(&words("mirror promote old --topics shop.orders --timeout 1m"));
+    assert!(stderr(&promoted).contains("switch that topic too"), "{promoted:?}");
     run(&target, "mirror promote old --timeout 1m");
     assert_eq!(waiting(&target), 2);
     run(&target, "queue redrive work");
     assert_eq!(run(&target, "consume --queue work -n 2"), "a\nc\n");
     assert_eq!(waiting(&target), 0);
+}
+
+#[test]
+fn jobs_that_waited_through_a_change_of_the_filter_survive_a_promotion() {
+    let (source, target) = start();
+    let publish = |cluster: &Cluster, key: &str, value: &str| {
+        let command = format!("produce shop.orders --key {key}");
+        assert!(cluster.produce(&words(&command), value.as_bytes()).status.success());
+    };
+    run(&source, "queue create work --topic shop.orders --filter key=old");
+    run(&target, "mirror create old --topics shop.*");
+    wait_for_problem(&target, "exists only at the source");
+    run(&target, "queue create work --topic shop.orders --filter key=stale");
+    publish(&source, "old", "kept");
+    run(&source, "queue alter work --filter key=new");
+    for (key, value) in [("old", "filtered"), ("stale", "filtered"), ("new", "waiting")] {
+        publish(&source, key, value);
+    }
+    run(&target, "mirror promote old --timeout 1m");
+    publish(&target, "old", "filtered");
+    publish(&target, "new", "later");
+    assert_eq!(run(&target, "consume --queue work -n 3"), "kept\nwaiting\nlater\n");
 }
 
 #[test]
@@ -72,6 +96,9 @@ fn failover_names_what_was_never_copied_and_applies_no_stale_setting() {
     wait_for_problem(&target, "1 pending schedule");
     drop(source);
     wait_for_problem(&target, "the source cannot be read");
+    let selected = target.cli(&words("mirror failover old --yes --topics shop.clash"));
+    assert!(stderr(&selected).contains("'shop.clash' is not copied"), "{}", stderr(&selected));
+    assert!(!selected.status.success());
 
     for _ in 0..2 {
         let verification =

@@ -1425,6 +1425,25 @@ pub struct SourceInventory {
     /// Whether there may be pending schedules that were not counted.
     #[prost(bool, tag = "3")]
     pub has_more_schedules: bool,
+    /// One entry for each queue.
+    #[prost(message, repeated, tag = "4")]
+    pub filters: ::prost::alloc::vec::Vec<QueueFilters>,
+}
+/// Which events of a topic are the messages of a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueFilters {
+    /// The name of the queue, or of the share group that owns it.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The queue's topic.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The queue's filter; empty if it has none.
+    #[prost(string, tag = "3")]
+    pub filter: ::prost::alloc::string::String,
+    /// The earlier filters under which it has kept messages, oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub kept: ::prost::alloc::vec::Vec<super::super::v1::KeptFilter>,
 }
 /// Which dead letters of a queue's partition are waiting.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

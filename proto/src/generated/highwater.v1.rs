@@ -2742,4421 +2742,6 @@ pub mod consumer_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Requests a new mirror.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateMirrorRequest {
-    /// The source's name under `mirrors.sources`, which is also the mirror's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Topic names, or prefixes followed by `*`; at least one. A leading `!` excludes them, which needs
-    /// feature level 8.
-    #[prost(string, repeated, tag = "2")]
-    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Requests other patterns.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AlterMirrorRequest {
-    /// The mirror's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The new patterns; at least one.
-    #[prost(string, repeated, tag = "2")]
-    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Requests all mirrors.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListMirrorsRequest {}
-/// All mirrors.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListMirrorsResponse {
-    /// Sorted by name.
-    #[prost(message, repeated, tag = "1")]
-    pub mirrors: ::prost::alloc::vec::Vec<Mirror>,
-    /// The sources in the responding node's configuration that have no mirror.
-    #[prost(string, repeated, tag = "2")]
-    pub unused_sources: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Requests one mirror.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeMirrorRequest {
-    /// The mirror's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-}
-/// Requests a promotion.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PromoteMirrorRequest {
-    /// The mirror's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The topics to stop. Empty means all, and also ends the discovery of new topics.
-    #[prost(string, repeated, tag = "2")]
-    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Requests a failover.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FailoverMirrorRequest {
-    /// The mirror's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The topics to stop. Empty means all, and also ends the discovery of new topics.
-    #[prost(string, repeated, tag = "2")]
-    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Requests the deletion of a mirror.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteMirrorRequest {
-    /// The mirror's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-}
-/// Confirms the deletion.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteMirrorResponse {}
-/// Requests the read-only topics.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListReadOnlyTopicsRequest {}
-/// The read-only topics.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListReadOnlyTopicsResponse {
-    /// The mirror's name, by topic name.
-    #[prost(btree_map = "string, string", tag = "1")]
-    pub mirrors: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-}
-/// A mirror, after the requested change if there was one.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct MirrorResponse {
-    /// The mirror, with its partitions.
-    #[prost(message, optional, tag = "1")]
-    pub mirror: ::core::option::Option<Mirror>,
-}
-/// A mirror and its progress.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Mirror {
-    /// Its name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Topic names, or prefixes followed by `*`.
-    #[prost(string, repeated, tag = "2")]
-    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The source's cluster ID; empty until the source has responded.
-    #[prost(string, tag = "3")]
-    pub source_cluster_id: ::prost::alloc::string::String,
-    /// Whether matching topics that appear in the source are added.
-    #[prost(bool, tag = "4")]
-    pub is_discovering: bool,
-    /// Whether schemas are copied.
-    #[prost(bool, tag = "5")]
-    pub copies_schemas: bool,
-    /// Everything that the source committed before this Unix time is here. Absent until the first
-    /// round completes.
-    #[prost(int64, optional, tag = "6")]
-    pub recovery_point_ms: ::core::option::Option<i64>,
-    /// The recovery point's age by the cluster's clock.
-    #[prost(uint64, optional, tag = "7")]
-    pub recovery_point_age_ms: ::core::option::Option<u64>,
-    /// The estimated time until the lag is 0; absent if the lag is unknown or not shrinking.
-    #[prost(uint64, optional, tag = "8")]
-    pub remaining_ms: ::core::option::Option<u64>,
-    /// Sorted by name.
-    #[prost(message, repeated, tag = "9")]
-    pub topics: ::prost::alloc::vec::Vec<MirroredTopic>,
-    /// Everything that is not being copied, including each failed topic.
-    #[prost(message, repeated, tag = "10")]
-    pub problems: ::prost::alloc::vec::Vec<MirrorProblem>,
-}
-/// One topic of a mirror.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct MirroredTopic {
-    /// Its name in both clusters.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Its state.
-    #[prost(enumeration = "MirroredTopicState", tag = "2")]
-    pub state: i32,
-    /// The offsets still to copy. Absent if any partition's lag is unknown, or nothing is being copied.
-    #[prost(uint64, optional, tag = "3")]
-    pub lag: ::core::option::Option<u64>,
-    /// The offsets between the log starts and ends here, in the partitions whose leaders responded.
-    #[prost(uint64, tag = "4")]
-    pub copied_offsets: u64,
-    /// The offsets that the source deleted before they were copied.
-    #[prost(uint64, tag = "5")]
-    pub skipped_offsets: u64,
-    /// The offsets that the source has beyond the point where the topic stopped. Absent if that is
-    /// unknown, or the topic has not stopped.
-    #[prost(uint64, optional, tag = "6")]
-    pub unmirrored_offsets: ::core::option::Option<u64>,
-    /// Sorted by index.
-    #[prost(message, repeated, tag = "7")]
-    pub partitions: ::prost::alloc::vec::Vec<MirroredPartition>,
-}
-/// One partition of a mirrored topic.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MirroredPartition {
-    /// Its index.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// The offset after the last copied one; absent if the leader did not respond.
-    #[prost(int64, optional, tag = "2")]
-    pub end_offset: ::core::option::Option<i64>,
-    /// The source's high watermark; absent if that is unknown.
-    #[prost(int64, optional, tag = "3")]
-    pub source_end_offset: ::core::option::Option<i64>,
-}
-/// Something that a mirror does not copy.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MirrorProblem {
-    /// What is affected: `source`, `topic`, `setting`, `group`, `queue` or `schema`.
-    #[prost(string, tag = "1")]
-    pub resource: ::prost::alloc::string::String,
-    /// Its name. For a setting it is the topic's name, and for the source it is empty.
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    /// A description for people, which names the resource: a clause without a full stop.
-    #[prost(string, tag = "3")]
-    pub text: ::prost::alloc::string::String,
-    /// Whether it needs attention. An unsupported setting or a local commit does not.
-    #[prost(bool, tag = "4")]
-    pub is_blocking: bool,
-}
-/// The state of a mirrored topic. Only a stopped topic accepts writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum MirroredTopicState {
-    /// A state that this version does not know.
-    Unspecified = 0,
-    /// It is being copied.
-    Mirroring = 1,
-    /// Copying cannot continue; the copy is kept.
-    Failed = 2,
-    /// A promotion or a failover is in progress.
-    Stopping = 3,
-    /// It is an ordinary topic.
-    Stopped = 4,
-}
-impl MirroredTopicState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "MIRRORED_TOPIC_STATE_UNSPECIFIED",
-            Self::Mirroring => "MIRRORED_TOPIC_STATE_MIRRORING",
-            Self::Failed => "MIRRORED_TOPIC_STATE_FAILED",
-            Self::Stopping => "MIRRORED_TOPIC_STATE_STOPPING",
-            Self::Stopped => "MIRRORED_TOPIC_STATE_STOPPED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "MIRRORED_TOPIC_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "MIRRORED_TOPIC_STATE_MIRRORING" => Some(Self::Mirroring),
-            "MIRRORED_TOPIC_STATE_FAILED" => Some(Self::Failed),
-            "MIRRORED_TOPIC_STATE_STOPPING" => Some(Self::Stopping),
-            "MIRRORED_TOPIC_STATE_STOPPED" => Some(Self::Stopped),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod mirror_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Manages mirrors. Any node accepts a request. Changes need `admin` on the cluster and feature
-    /// level 7; `List` and `Describe` need `see` on the cluster.
-    #[derive(Debug, Clone)]
-    pub struct MirrorServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl MirrorServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> MirrorServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> MirrorServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            MirrorServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Starts to copy from a source in the nodes' configuration. Fails if a matching topic exists.
-        pub async fn create(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CreateMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.MirrorService/Create",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Create"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Replaces the patterns. Topics that are already mirrored stay mirrored.
-        pub async fn alter(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AlterMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.MirrorService/Alter",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Alter"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Describes all mirrors, without their partitions.
-        pub async fn list(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListMirrorsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListMirrorsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.MirrorService/List",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.MirrorService", "List"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Describes one mirror.
-        pub async fn describe(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DescribeMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.MirrorService/Describe",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Describe"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Makes topics writable once everything has been copied from an idle source. Otherwise it fails
-        /// shortly before the call's deadline, and changes nothing. It can be repeated.
-        pub async fn promote(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PromoteMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.MirrorService/Promote",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Promote"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Makes topics writable as they are, without contacting the source. It can be repeated.
-        pub async fn failover(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FailoverMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.MirrorService/Failover",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Failover"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a mirror whose topics have all stopped. The topics stay.
-        pub async fn delete(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteMirrorResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.MirrorService/Delete",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Delete"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the topics that a mirror makes read-only, among those that the caller may see.
-        pub async fn list_read_only_topics(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListReadOnlyTopicsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListReadOnlyTopicsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.MirrorService/ListReadOnlyTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("highwater.v1.MirrorService", "ListReadOnlyTopics"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod mirror_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with MirrorServiceServer.
-    #[async_trait]
-    pub trait MirrorService: std::marker::Send + std::marker::Sync + 'static {
-        /// Starts to copy from a source in the nodes' configuration. Fails if a matching topic exists.
-        async fn create(
-            &self,
-            request: tonic::Request<super::CreateMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
-        /// Replaces the patterns. Topics that are already mirrored stay mirrored.
-        async fn alter(
-            &self,
-            request: tonic::Request<super::AlterMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
-        /// Describes all mirrors, without their partitions.
-        async fn list(
-            &self,
-            request: tonic::Request<super::ListMirrorsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListMirrorsResponse>,
-            tonic::Status,
-        >;
-        /// Describes one mirror.
-        async fn describe(
-            &self,
-            request: tonic::Request<super::DescribeMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
-        /// Makes topics writable once everything has been copied from an idle source. Otherwise it fails
-        /// shortly before the call's deadline, and changes nothing. It can be repeated.
-        async fn promote(
-            &self,
-            request: tonic::Request<super::PromoteMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
-        /// Makes topics writable as they are, without contacting the source. It can be repeated.
-        async fn failover(
-            &self,
-            request: tonic::Request<super::FailoverMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
-        /// Deletes a mirror whose topics have all stopped. The topics stay.
-        async fn delete(
-            &self,
-            request: tonic::Request<super::DeleteMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteMirrorResponse>,
-            tonic::Status,
-        >;
-        /// Lists the topics that a mirror makes read-only, among those that the caller may see.
-        async fn list_read_only_topics(
-            &self,
-            request: tonic::Request<super::ListReadOnlyTopicsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListReadOnlyTopicsResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Manages mirrors. Any node accepts a request. Changes need `admin` on the cluster and feature
-    /// level 7; `List` and `Describe` need `see` on the cluster.
-    #[derive(Debug)]
-    pub struct MirrorServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> MirrorServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorServiceServer<T>
-    where
-        T: MirrorService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.MirrorService/Create" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::CreateMirrorRequest>
-                    for CreateSvc<T> {
-                        type Response = super::MirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::create(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.MirrorService/Alter" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::AlterMirrorRequest>
-                    for AlterSvc<T> {
-                        type Response = super::MirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::alter(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.MirrorService/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::ListMirrorsRequest>
-                    for ListSvc<T> {
-                        type Response = super::ListMirrorsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListMirrorsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.MirrorService/Describe" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::DescribeMirrorRequest>
-                    for DescribeSvc<T> {
-                        type Response = super::MirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::describe(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.MirrorService/Promote" => {
-                    #[allow(non_camel_case_types)]
-                    struct PromoteSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::PromoteMirrorRequest>
-                    for PromoteSvc<T> {
-                        type Response = super::MirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PromoteMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::promote(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PromoteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.MirrorService/Failover" => {
-                    #[allow(non_camel_case_types)]
-                    struct FailoverSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::FailoverMirrorRequest>
-                    for FailoverSvc<T> {
-                        type Response = super::MirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FailoverMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::failover(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FailoverSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.MirrorService/Delete" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::DeleteMirrorRequest>
-                    for DeleteSvc<T> {
-                        type Response = super::DeleteMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::delete(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.MirrorService/ListReadOnlyTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListReadOnlyTopicsSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::ListReadOnlyTopicsRequest>
-                    for ListReadOnlyTopicsSvc<T> {
-                        type Response = super::ListReadOnlyTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListReadOnlyTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::list_read_only_topics(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListReadOnlyTopicsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for MirrorServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.MirrorService";
-    impl<T> tonic::server::NamedService for MirrorServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// A queue's definition.
-///
-/// Settings, with their defaults. A duration needs a unit: ms, s, m, h or d.
-///
-/// ```text,text
-/// filter                           only events that match: see FilteredConsumerService
-/// order              none          none, key (one message in flight per key) or partition
-/// lock               30s           how long a delivery or an extension locks a message
-/// lock_max           12h           the limit of one delivery's lock, with all extensions
-/// max_deliveries     10            deliveries before the message has failed
-/// backoff            1s            the delay after the first failed delivery; it then doubles
-/// backoff_max        10m           the limit of that delay
-/// unacked_max        10000         delivered, unfinished messages in each partition
-/// on_failure         dead-letter   for rejected and failed messages: dead-letter, keep or drop
-/// dead_letter_topic  NAME.dead-letter
-/// retention          topic         topic, hold or acknowledged
-/// isolation          committed     committed or uncommitted
-/// paused             false         whether deliveries are suspended
-/// ```
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Queue {
-    /// The name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Distinguishes queues that had the same name. Never 0.
-    #[prost(uint64, tag = "2")]
-    pub id: u64,
-    /// The topic's name.
-    #[prost(string, tag = "3")]
-    pub topic: ::prost::alloc::string::String,
-    /// The topic's id.
-    #[prost(string, tag = "4")]
-    pub topic_id: ::prost::alloc::string::String,
-    /// Whether the topic was deleted. The queue never attaches to a new topic of that name.
-    #[prost(bool, tag = "5")]
-    pub is_topic_deleted: bool,
-    /// The topic's partition count; 0 if it was deleted.
-    #[prost(uint32, tag = "6")]
-    pub partition_count: u32,
-    /// Every setting, with its value in canonical form.
-    #[prost(btree_map = "string, string", tag = "7")]
-    pub settings: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// The settings that were set explicitly, in canonical form.
-    #[prost(btree_map = "string, string", tag = "8")]
-    pub overrides: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-}
-/// Creates a queue.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceCreateRequest {
-    /// 1 to 237 letters, digits, '.', '\_' or '-', not starting with "\_\_". `GROUP:TOPIC` is valid too,
-    /// and is the queue of a Kafka share group.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The topic, which must exist.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// Settings that differ from the defaults.
-    #[prost(btree_map = "string, string", tag = "3")]
-    pub settings: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// Where the queue starts in each partition; absent means the first retained record. An offset
-    /// outside the log is moved to its nearest end. In partitions that are added later, it starts at 0.
-    #[prost(message, optional, tag = "4")]
-    pub start: ::core::option::Option<Position>,
-    /// Starting offsets by partition, which take precedence over `start`.
-    #[prost(btree_map = "uint32, int64", tag = "5")]
-    pub start_offsets: ::prost::alloc::collections::BTreeMap<u32, i64>,
-    /// Succeeds without a change if the topic already has a queue of this name.
-    #[prost(bool, tag = "6")]
-    pub if_not_exists: bool,
-    /// Checks the request, and changes nothing. The response's queue then has the id 0.
-    #[prost(bool, tag = "7")]
-    pub validate_only: bool,
-}
-/// The queue exists.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceCreateResponse {
-    /// The queue.
-    #[prost(message, optional, tag = "1")]
-    pub queue: ::core::option::Option<Queue>,
-    /// False if `if_not_exists` found the queue.
-    #[prost(bool, tag = "2")]
-    pub is_new: bool,
-}
-/// Requests one queue.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceGetRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Returns only the definition, without contacting the partitions' leaders.
-    #[prost(bool, tag = "2")]
-    pub definition_only: bool,
-    /// Also returns each partition's `progress`.
-    #[prost(bool, tag = "3")]
-    pub with_progress: bool,
-}
-/// One queue.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceGetResponse {
-    /// Its definition.
-    #[prost(message, optional, tag = "1")]
-    pub queue: ::core::option::Option<Queue>,
-    /// Every partition, in order. Empty if the topic was deleted.
-    #[prost(message, repeated, tag = "2")]
-    pub partitions: ::prost::alloc::vec::Vec<QueuePartition>,
-    /// The connected workers, sorted by name. At most 1,000.
-    #[prost(message, repeated, tag = "3")]
-    pub workers: ::prost::alloc::vec::Vec<QueueWorker>,
-}
-/// Numbers of offsets. The first seven and QueueOutcomes.filtered add up to the offsets between the
-/// queue's start and the high watermark.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueCounts {
-    /// Waiting for a worker.
-    #[prost(uint64, tag = "1")]
-    pub ready: u64,
-    /// Locked by a worker.
-    #[prost(uint64, tag = "2")]
-    pub in_flight: u64,
-    /// Waiting for the end of a backoff.
-    #[prost(uint64, tag = "3")]
-    pub delayed: u64,
-    /// Being copied to the dead-letter topic.
-    #[prost(uint64, tag = "4")]
-    pub dead_lettering: u64,
-    /// Failed, and kept until an operator retries or skips them.
-    #[prost(uint64, tag = "5")]
-    pub stuck: u64,
-    /// Finished, including dead letters, dropped and purged messages, and offsets without an event.
-    #[prost(uint64, tag = "6")]
-    pub acknowledged: u64,
-    /// Deleted by retention or compaction before they were finished.
-    #[prost(uint64, tag = "7")]
-    pub expired: u64,
-    /// Copied to the dead-letter topic so far.
-    #[prost(uint64, tag = "8")]
-    pub dead_lettered: u64,
-    /// Discarded by `on_failure=drop` so far.
-    #[prost(uint64, tag = "9")]
-    pub dropped: u64,
-}
-/// A queue's state in one partition.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueuePartition {
-    /// The partition.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// Why it is or is not delivering.
-    #[prost(enumeration = "QueuePartitionState", tag = "2")]
-    pub state: i32,
-    /// Its messages, by state.
-    #[prost(message, optional, tag = "3")]
-    pub counts: ::core::option::Option<QueueCounts>,
-    /// Its leader; 0 if there is none.
-    #[prost(uint64, tag = "4")]
-    pub leader_node_id: u64,
-    /// The offset at which the queue started.
-    #[prost(int64, tag = "5")]
-    pub start_offset: i64,
-    /// Every message below this offset is finished, unless an operator has reopened it.
-    #[prost(int64, tag = "6")]
-    pub ack_floor: i64,
-    /// The first offset that cannot be delivered yet.
-    #[prost(int64, tag = "7")]
-    pub high_watermark: i64,
-    /// The unfinished message or open transaction that holds back others.
-    #[prost(int64, optional, tag = "8")]
-    pub blocking_offset: ::core::option::Option<i64>,
-    /// When the earliest backoff ends, in milliseconds since the Unix epoch.
-    #[prost(int64, optional, tag = "9")]
-    pub delayed_until_ms: ::core::option::Option<i64>,
-    /// The timestamp of the oldest unfinished message, in milliseconds since the Unix epoch.
-    #[prost(int64, optional, tag = "10")]
-    pub oldest_timestamp_ms: ::core::option::Option<i64>,
-    /// The lowest unfinished offset, including reopened messages; the high watermark if there is none.
-    #[prost(int64, tag = "11")]
-    pub first_unfinished_offset: i64,
-    /// Which messages are finished. Only with `with_progress`.
-    #[prost(message, optional, tag = "12")]
-    pub progress: ::core::option::Option<QueueProgress>,
-}
-/// The finished messages of a partition. A Seek to `end_offset`, followed by a Retry of `unfinished`,
-/// brings a queue to this state.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueProgress {
-    /// No message at or above this offset is finished.
-    #[prost(int64, tag = "1")]
-    pub end_offset: i64,
-    /// The messages below `end_offset` that are not finished, in ascending order.
-    #[prost(int64, repeated, tag = "2")]
-    pub unfinished: ::prost::alloc::vec::Vec<i64>,
-}
-/// A worker that is connected, or holds locks.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueWorker {
-    /// Its name, for people to read.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The number of messages that it holds.
-    #[prost(uint64, tag = "2")]
-    pub in_flight: u64,
-}
-/// Requests a page of queues.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceListRequest {
-    /// Only queues of this topic; empty for all.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// Only names after this one: the last name of the previous page.
-    #[prost(string, tag = "2")]
-    pub after: ::prost::alloc::string::String,
-    /// The size of the page, at most 1,000; 0 means 1,000.
-    #[prost(uint32, tag = "3")]
-    pub count_max: u32,
-    /// Whether to request the counts from the partitions' leaders.
-    #[prost(bool, tag = "4")]
-    pub with_counts: bool,
-}
-/// A page of queues.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceListResponse {
-    /// The queues, by name.
-    #[prost(message, repeated, tag = "1")]
-    pub queues: ::prost::alloc::vec::Vec<QueueSummary>,
-    /// Whether more queues follow.
-    #[prost(bool, tag = "2")]
-    pub has_more: bool,
-}
-/// A queue in a list.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueSummary {
-    /// Its definition.
-    #[prost(message, optional, tag = "1")]
-    pub queue: ::core::option::Option<Queue>,
-    /// With `with_counts`: the sums over the partitions whose leader responded.
-    #[prost(message, optional, tag = "2")]
-    pub counts: ::core::option::Option<QueueCounts>,
-    /// With `with_counts`: the number of partitions whose leader did not respond.
-    #[prost(uint32, tag = "3")]
-    pub partitions_missing: u32,
-    /// With `with_counts`: the state of the partition that most needs attention.
-    #[prost(enumeration = "QueuePartitionState", tag = "4")]
-    pub state: i32,
-}
-/// Changes a queue's settings.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceUpdateRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Settings to set. `order` is fixed when the queue is created.
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub set: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// Settings to reset to their defaults.
-    #[prost(string, repeated, tag = "3")]
-    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Checks the request, and changes nothing.
-    #[prost(bool, tag = "4")]
-    pub validate_only: bool,
-}
-/// The settings were changed.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceUpdateResponse {
-    /// The queue with its new settings.
-    #[prost(message, optional, tag = "1")]
-    pub queue: ::core::option::Option<Queue>,
-}
-/// Deletes a queue.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceDeleteRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
-    #[prost(uint64, tag = "2")]
-    pub queue_id: u64,
-}
-/// The queue was deleted.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceDeleteResponse {}
-/// Identifies one delivery of a message. Return it unchanged. From feature level 7, every field is
-/// below 2^53, so a JavaScript number holds it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueReceipt {
-    /// The message's partition.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// The message's offset.
-    #[prost(int64, tag = "2")]
-    pub offset: i64,
-    /// The delivery's id.
-    #[prost(fixed64, tag = "3")]
-    pub delivery_id: u64,
-    /// Opaque. It changes with each Seek, and may change with the leader.
-    #[prost(uint64, tag = "4")]
-    pub generation: u64,
-}
-/// A locked message.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueMessage {
-    /// Identifies this delivery.
-    #[prost(message, optional, tag = "1")]
-    pub receipt: ::core::option::Option<QueueReceipt>,
-    /// The event.
-    #[prost(message, optional, tag = "2")]
-    pub record: ::core::option::Option<FetchedRecord>,
-    /// 1 for the first delivery, plus 1 for each failed one.
-    #[prost(uint32, tag = "3")]
-    pub delivery_count: u32,
-}
-/// One action on some messages.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Settlement {
-    /// The action.
-    #[prost(enumeration = "SettleAction", tag = "1")]
-    pub action: i32,
-    /// The messages. A request has at most 10,000 receipts in all.
-    #[prost(message, repeated, tag = "2")]
-    pub receipts: ::prost::alloc::vec::Vec<QueueReceipt>,
-    /// For RETRY and REJECT: the error, which operators see. The broker shortens a long one.
-    #[prost(string, tag = "3")]
-    pub reason: ::prost::alloc::string::String,
-    /// For RETRY: replaces the backoff. For RELEASE: delays the next delivery. At most 12 hours.
-    #[prost(uint64, optional, tag = "4")]
-    pub delay_ms: ::core::option::Option<u64>,
-}
-/// Receipts whose action failed for one cause.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SettlementFailure {
-    /// The receipts, as they were sent.
-    #[prost(message, repeated, tag = "1")]
-    pub receipts: ::prost::alloc::vec::Vec<QueueReceipt>,
-    /// STALE_RECEIPT if the lock is lost for good. After a retriable error, such as NOT_LEADER or
-    /// OUTCOME_UNKNOWN, send the action to the partition's current leader.
-    #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<ErrorDetail>,
-}
-/// What a worker sends on a Work stream.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WorkRequest {
-    /// The message type.
-    #[prost(oneof = "work_request::Message", tags = "1, 2, 3, 4")]
-    pub message: ::core::option::Option<work_request::Message>,
-}
-/// Nested message and enum types in `WorkRequest`.
-pub mod work_request {
-    /// The message type.
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Message {
-        /// Sent first, exactly once.
-        #[prost(message, tag = "1")]
-        Open(super::WorkOpen),
-        /// Requests messages.
-        #[prost(message, tag = "2")]
-        Pull(super::WorkPull),
-        /// Settles or extends messages.
-        #[prost(message, tag = "3")]
-        Settle(super::WorkSettle),
-        /// Sent last, for a clean shutdown.
-        #[prost(message, tag = "4")]
-        Close(super::WorkClose),
-    }
-}
-/// Opens a Work stream.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WorkOpen {
-    /// Identifies the client. Its `client_id` is the worker's name for operators.
-    #[prost(message, optional, tag = "1")]
-    pub client: ::core::option::Option<ClientInfo>,
-    /// The queue's name.
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// If not 0, the stream fails with UNKNOWN_QUEUE unless the queue has this id.
-    #[prost(uint64, tag = "3")]
-    pub queue_id: u64,
-    /// Random, not 0, and the same on all streams of one worker, also after a reconnect.
-    #[prost(fixed64, tag = "4")]
-    pub worker_id: u64,
-}
-/// Requests messages. Each pull gets exactly one WorkDelivery, in order. A pull that is still
-/// waiting when the next one arrives gets an empty one, so a pull of 0 messages cancels it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WorkPull {
-    /// The most messages to deliver; capped at 10,000.
-    #[prost(uint32, tag = "1")]
-    pub count_max: u32,
-    /// The approximate size limit, capped at 2 MiB; 0 means 1 MiB. The last message may exceed it.
-    #[prost(uint32, tag = "2")]
-    pub bytes_max: u32,
-    /// How long to wait for the first message, at most 60,000; 0 returns immediately.
-    #[prost(uint32, tag = "3")]
-    pub wait_ms_max: u32,
-    /// Whether the worker holds messages from other nodes. A worker that sets this must obey
-    /// `must_drain`.
-    #[prost(bool, tag = "4")]
-    pub is_busy_elsewhere: bool,
-}
-/// Settles or extends messages. Requests may be pipelined, and their responses may be reordered.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WorkSettle {
-    /// Returned in the response.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// The actions, which are applied in order.
-    #[prost(message, repeated, tag = "2")]
-    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
-}
-/// Ends a Work stream cleanly: the broker responds to the pending requests, releases the worker's
-/// other messages without counting a failure, and ends the stream. A half-close cannot mean this,
-/// because gRPC libraries report a cancelled stream in the same way.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WorkClose {}
-/// What a broker sends on a Work stream. An error that concerns the whole queue ends the stream.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WorkResponse {
-    /// The message type.
-    #[prost(oneof = "work_response::Message", tags = "1, 2, 3, 4, 5")]
-    pub message: ::core::option::Option<work_response::Message>,
-}
-/// Nested message and enum types in `WorkResponse`.
-pub mod work_response {
-    /// The message type.
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Message {
-        /// Sent first, and again when the settings or the node's partitions change.
-        #[prost(message, tag = "1")]
-        Assignment(super::WorkAssignment),
-        /// Messages may be ready. Sent when no pull is waiting, and at most once between two pulls.
-        #[prost(message, tag = "2")]
-        Ready(super::WorkReady),
-        /// The response to a pull.
-        #[prost(message, tag = "3")]
-        Delivery(super::WorkDelivery),
-        /// The response to a WorkSettle, after its outcomes are committed.
-        #[prost(message, tag = "4")]
-        Settled(super::WorkSettled),
-        /// Sent after one idle second.
-        #[prost(message, tag = "5")]
-        Heartbeat(super::WorkHeartbeat),
-    }
-}
-/// The queue, and the partitions that this stream serves.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WorkAssignment {
-    /// The responding broker.
-    #[prost(message, optional, tag = "1")]
-    pub broker: ::core::option::Option<BrokerInfo>,
-    /// The queue.
-    #[prost(message, optional, tag = "2")]
-    pub queue: ::core::option::Option<Queue>,
-    /// The partitions that this node leads, in order. If they or the queue's partition count have
-    /// changed, the worker refreshes the topic's leaders, and extends its locks at the new ones.
-    #[prost(uint32, repeated, tag = "3")]
-    pub partitions: ::prost::alloc::vec::Vec<u32>,
-}
-/// A pull would probably return messages. Another worker may take them first.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WorkReady {}
-/// Locked messages, in offset order within each partition.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WorkDelivery {
-    /// The messages; empty if none became ready in time.
-    #[prost(message, repeated, tag = "1")]
-    pub messages: ::prost::alloc::vec::Vec<QueueMessage>,
-    /// The duration of their locks. If the leader changes, the worker must extend them within 2 s.
-    #[prost(uint64, tag = "2")]
-    pub lock_ms: u64,
-    /// A message that may crash its worker is delivered alone: it is this delivery's only message, or
-    /// it waits for an idle worker. The worker should pull nothing more, from any node, until it holds
-    /// nothing or, if this delivery is empty, for 1 s.
-    #[prost(bool, tag = "3")]
-    pub must_drain: bool,
-}
-/// The outcome of a WorkSettle.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WorkSettled {
-    /// The request's id.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// Every receipt that is not listed here succeeded.
-    #[prost(message, repeated, tag = "2")]
-    pub failures: ::prost::alloc::vec::Vec<SettlementFailure>,
-}
-/// A keepalive on an idle Work stream.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WorkHeartbeat {}
-/// Requests messages.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceReceiveRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
-    #[prost(uint64, tag = "2")]
-    pub queue_id: u64,
-    /// The most messages to return, at most 10,000; 0 means 1.
-    #[prost(uint32, tag = "3")]
-    pub count_max: u32,
-    /// The approximate size limit, capped at 2 MiB; 0 means 1 MiB. The last message may exceed it.
-    #[prost(uint32, tag = "4")]
-    pub bytes_max: u32,
-    /// How long to wait for the first message, at most 60,000; 0 returns immediately.
-    #[prost(uint32, tag = "5")]
-    pub wait_ms_max: u32,
-    /// The worker's name for operators; empty means the caller's user name or address.
-    #[prost(string, tag = "6")]
-    pub worker: ::prost::alloc::string::String,
-}
-/// Locked messages.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceReceiveResponse {
-    /// The queue's id, to pass to Acknowledge.
-    #[prost(uint64, tag = "1")]
-    pub queue_id: u64,
-    /// The queue's topic.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// The messages; empty if none became ready in time.
-    #[prost(message, repeated, tag = "3")]
-    pub messages: ::prost::alloc::vec::Vec<QueueMessage>,
-    /// The duration of their locks.
-    #[prost(uint64, tag = "4")]
-    pub lock_ms: u64,
-}
-/// Settles or extends messages.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceAcknowledgeRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
-    #[prost(uint64, tag = "2")]
-    pub queue_id: u64,
-    /// The actions, which are applied in order.
-    #[prost(message, repeated, tag = "3")]
-    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
-}
-/// The outcomes.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceAcknowledgeResponse {
-    /// Every receipt that is not listed here succeeded.
-    #[prost(message, repeated, tag = "1")]
-    pub failures: ::prost::alloc::vec::Vec<SettlementFailure>,
-}
-/// A message's place in the queue's topic.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueOffset {
-    /// The partition.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// The offset.
-    #[prost(int64, tag = "2")]
-    pub offset: i64,
-}
-/// Requests a page of unfinished messages.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceListStuckRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// Only this partition.
-    #[prost(uint32, optional, tag = "2")]
-    pub partition: ::core::option::Option<u32>,
-    /// Only messages in one of these states; empty for all.
-    #[prost(enumeration = "QueueMessageState", repeated, tag = "3")]
-    pub states: ::prost::alloc::vec::Vec<i32>,
-    /// Only messages after this one: the last of the previous page.
-    #[prost(message, optional, tag = "4")]
-    pub after: ::core::option::Option<QueueOffset>,
-    /// The size of the page, at most 1,000; 0 means 100.
-    #[prost(uint32, tag = "5")]
-    pub count_max: u32,
-}
-/// A page of unfinished messages.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceListStuckResponse {
-    /// The messages, by partition and offset.
-    #[prost(message, repeated, tag = "1")]
-    pub messages: ::prost::alloc::vec::Vec<UnfinishedMessage>,
-    /// Whether more messages follow.
-    #[prost(bool, tag = "2")]
-    pub has_more: bool,
-    /// The partitions whose leader did not respond.
-    #[prost(uint32, repeated, tag = "3")]
-    pub partitions_missing: ::prost::alloc::vec::Vec<u32>,
-}
-/// A message that was delivered but is not finished.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UnfinishedMessage {
-    /// Its partition.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// Its offset.
-    #[prost(int64, tag = "2")]
-    pub offset: i64,
-    /// Its state.
-    #[prost(enumeration = "QueueMessageState", tag = "3")]
-    pub state: i32,
-    /// The first 256 bytes of its key. Absent if it has none, or the caller may not consume the topic.
-    #[prost(bytes = "bytes", optional, tag = "4")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// The number of deliveries so far, including one in flight.
-    #[prost(uint32, tag = "5")]
-    pub delivery_count: u32,
-    /// Why the last delivery failed. Empty if none did, or the caller may not consume the topic.
-    #[prost(string, tag = "6")]
-    pub reason: ::prost::alloc::string::String,
-    /// The event's timestamp, in milliseconds since the Unix epoch; absent if it cannot be read.
-    #[prost(int64, optional, tag = "7")]
-    pub timestamp_ms: ::core::option::Option<i64>,
-    /// The name of the worker that holds it.
-    #[prost(string, tag = "8")]
-    pub worker: ::prost::alloc::string::String,
-    /// When its lock or backoff ends, in milliseconds since the Unix epoch.
-    #[prost(int64, optional, tag = "9")]
-    pub until_ms: ::core::option::Option<i64>,
-}
-/// Moves a queue. After an error, some partitions may have moved.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceSeekRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// Only this partition. Required for an offset, unless the topic has one partition.
-    #[prost(uint32, optional, tag = "2")]
-    pub partition: ::core::option::Option<u32>,
-    /// The first message to deliver. An offset outside the log fails with OFFSET_OUT_OF_RANGE.
-    #[prost(message, optional, tag = "3")]
-    pub position: ::core::option::Option<Position>,
-}
-/// The queue was moved.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueServiceSeekResponse {
-    /// The new ack floor of each partition that was moved.
-    #[prost(message, repeated, tag = "1")]
-    pub floors: ::prost::alloc::vec::Vec<QueueOffset>,
-}
-/// Selects messages for Retry and Skip.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueSelection {
-    /// Only this partition. Required with `offsets`, unless the topic has one partition.
-    #[prost(uint32, optional, tag = "1")]
-    pub partition: ::core::option::Option<u32>,
-    /// Messages by offset, at most 10,000.
-    #[prost(int64, repeated, tag = "2")]
-    pub offsets: ::prost::alloc::vec::Vec<i64>,
-    /// Selects every stuck message. Exactly one of this and `offsets` must be set.
-    #[prost(bool, tag = "3")]
-    pub all_stuck: bool,
-}
-/// Makes stuck, delayed or acknowledged messages ready.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceRetryRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// The messages.
-    #[prost(message, optional, tag = "2")]
-    pub selection: ::core::option::Option<QueueSelection>,
-}
-/// The messages are ready.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceRetryResponse {
-    /// The number of messages whose state changed.
-    #[prost(uint64, tag = "1")]
-    pub count: u64,
-}
-/// Acknowledges unfinished messages.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceSkipRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// The messages.
-    #[prost(message, optional, tag = "2")]
-    pub selection: ::core::option::Option<QueueSelection>,
-}
-/// The messages are acknowledged.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceSkipResponse {
-    /// The number of messages whose state changed.
-    #[prost(uint64, tag = "1")]
-    pub count: u64,
-}
-/// Returns dead letters to their queue by reopening the original messages, so that no other reader
-/// of the topic sees them again. Also needs `consume` on the dead-letter topic.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceRedriveRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// The most dead letters to return, at most 10,000; 0 means 10,000.
-    #[prost(uint32, tag = "2")]
-    pub count_max: u32,
-    /// If an original has been deleted, publishes the dead letter to the queue's topic, where every
-    /// reader sees it. Needs `publish` on that topic.
-    #[prost(bool, tag = "3")]
-    pub republish: bool,
-}
-/// The outcome of a redrive.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueServiceRedriveResponse {
-    /// The number of original messages that are ready again.
-    #[prost(uint64, tag = "1")]
-    pub reopened: u64,
-    /// The number of dead letters that were published again.
-    #[prost(uint64, tag = "2")]
-    pub republished: u64,
-    /// The number of dead letters that were not returned because the original has been deleted. A
-    /// call with `republish` returns them.
-    #[prost(uint64, tag = "3")]
-    pub missing: u64,
-    /// Whether a limit ended the call before the last dead letter; call again to continue.
-    #[prost(bool, tag = "4")]
-    pub has_more: bool,
-    /// The number of dead letters that cannot be returned, because the original was deleted before it
-    /// could be copied, or the letter has expired. Each is counted by one call only.
-    #[prost(uint64, tag = "5")]
-    pub lost: u64,
-}
-/// Why a partition is or is not delivering.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum QueuePartitionState {
-    /// Never sent.
-    Unspecified = 0,
-    /// Messages are ready, and workers are connected.
-    Flowing = 1,
-    /// No message is ready, in flight, delayed or stuck.
-    CaughtUp = 2,
-    /// Messages are ready, but no worker is connected.
-    NoWorkers = 3,
-    /// Workers hold every message that can be delivered.
-    AllInFlight = 4,
-    /// The next delivery follows a backoff, at `delayed_until_ms`.
-    Delayed = 5,
-    /// Every ready message waits for an earlier one with its key.
-    BlockedByKeys = 6,
-    /// The partition has reached `unacked_max`.
-    TooManyUnacknowledged = 7,
-    /// A new leader is waiting for workers to report their locks.
-    WorkersReconnecting = 8,
-    /// The setting `paused` is true.
-    Paused = 9,
-    /// No leader responded, so the counts are unknown.
-    LeaderMissing = 10,
-    /// The remaining messages follow the first event of an open transaction, at `blocking_offset`.
-    BlockedByTransaction = 11,
-    /// Nothing can be delivered, and messages are stuck until an operator retries or skips them.
-    Stuck = 12,
-}
-impl QueuePartitionState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "QUEUE_PARTITION_STATE_UNSPECIFIED",
-            Self::Flowing => "QUEUE_PARTITION_STATE_FLOWING",
-            Self::CaughtUp => "QUEUE_PARTITION_STATE_CAUGHT_UP",
-            Self::NoWorkers => "QUEUE_PARTITION_STATE_NO_WORKERS",
-            Self::AllInFlight => "QUEUE_PARTITION_STATE_ALL_IN_FLIGHT",
-            Self::Delayed => "QUEUE_PARTITION_STATE_DELAYED",
-            Self::BlockedByKeys => "QUEUE_PARTITION_STATE_BLOCKED_BY_KEYS",
-            Self::TooManyUnacknowledged => {
-                "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED"
-            }
-            Self::WorkersReconnecting => "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING",
-            Self::Paused => "QUEUE_PARTITION_STATE_PAUSED",
-            Self::LeaderMissing => "QUEUE_PARTITION_STATE_LEADER_MISSING",
-            Self::BlockedByTransaction => "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION",
-            Self::Stuck => "QUEUE_PARTITION_STATE_STUCK",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "QUEUE_PARTITION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "QUEUE_PARTITION_STATE_FLOWING" => Some(Self::Flowing),
-            "QUEUE_PARTITION_STATE_CAUGHT_UP" => Some(Self::CaughtUp),
-            "QUEUE_PARTITION_STATE_NO_WORKERS" => Some(Self::NoWorkers),
-            "QUEUE_PARTITION_STATE_ALL_IN_FLIGHT" => Some(Self::AllInFlight),
-            "QUEUE_PARTITION_STATE_DELAYED" => Some(Self::Delayed),
-            "QUEUE_PARTITION_STATE_BLOCKED_BY_KEYS" => Some(Self::BlockedByKeys),
-            "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED" => {
-                Some(Self::TooManyUnacknowledged)
-            }
-            "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING" => {
-                Some(Self::WorkersReconnecting)
-            }
-            "QUEUE_PARTITION_STATE_PAUSED" => Some(Self::Paused),
-            "QUEUE_PARTITION_STATE_LEADER_MISSING" => Some(Self::LeaderMissing),
-            "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION" => {
-                Some(Self::BlockedByTransaction)
-            }
-            "QUEUE_PARTITION_STATE_STUCK" => Some(Self::Stuck),
-            _ => None,
-        }
-    }
-}
-/// What a worker does with a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum SettleAction {
-    /// Not valid.
-    Unspecified = 0,
-    /// The message is finished. This succeeds even after the lock was lost, unless another worker
-    /// holds the message or the queue was moved by Seek. Repeating it succeeds too.
-    Acknowledge = 1,
-    /// The delivery failed. The message is delivered again after a backoff, if it has deliveries left.
-    Retry = 2,
-    /// The message can never be handled, and `on_failure` applies at once.
-    Reject = 3,
-    /// Restarts the lock, up to `lock_max`. Through Acknowledge, the new lock is stored.
-    ///
-    /// On a new Work stream or a new leader, this also reports that the worker still holds the message,
-    /// and must arrive within 2 s. Success confirms the lock: no other worker gets the message within
-    /// 1 s of when the request was sent, even if the leader fails, unless the lock is shorter than that.
-    Extend = 4,
-    /// Gives up the lock without counting a failure.
-    Release = 5,
-}
-impl SettleAction {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "SETTLE_ACTION_UNSPECIFIED",
-            Self::Acknowledge => "SETTLE_ACTION_ACKNOWLEDGE",
-            Self::Retry => "SETTLE_ACTION_RETRY",
-            Self::Reject => "SETTLE_ACTION_REJECT",
-            Self::Extend => "SETTLE_ACTION_EXTEND",
-            Self::Release => "SETTLE_ACTION_RELEASE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "SETTLE_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
-            "SETTLE_ACTION_ACKNOWLEDGE" => Some(Self::Acknowledge),
-            "SETTLE_ACTION_RETRY" => Some(Self::Retry),
-            "SETTLE_ACTION_REJECT" => Some(Self::Reject),
-            "SETTLE_ACTION_EXTEND" => Some(Self::Extend),
-            "SETTLE_ACTION_RELEASE" => Some(Self::Release),
-            _ => None,
-        }
-    }
-}
-/// The state of a message that was delivered but is not finished.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum QueueMessageState {
-    /// Never sent.
-    Unspecified = 0,
-    /// It has failed before or was reopened, and waits for a worker.
-    Ready = 1,
-    /// A worker holds it.
-    InFlight = 2,
-    /// It waits for the end of a backoff.
-    Delayed = 3,
-    /// It is being copied to the dead-letter topic.
-    DeadLettering = 4,
-    /// It has failed, and is kept until an operator retries or skips it.
-    Stuck = 5,
-}
-impl QueueMessageState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "QUEUE_MESSAGE_STATE_UNSPECIFIED",
-            Self::Ready => "QUEUE_MESSAGE_STATE_READY",
-            Self::InFlight => "QUEUE_MESSAGE_STATE_IN_FLIGHT",
-            Self::Delayed => "QUEUE_MESSAGE_STATE_DELAYED",
-            Self::DeadLettering => "QUEUE_MESSAGE_STATE_DEAD_LETTERING",
-            Self::Stuck => "QUEUE_MESSAGE_STATE_STUCK",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "QUEUE_MESSAGE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "QUEUE_MESSAGE_STATE_READY" => Some(Self::Ready),
-            "QUEUE_MESSAGE_STATE_IN_FLIGHT" => Some(Self::InFlight),
-            "QUEUE_MESSAGE_STATE_DELAYED" => Some(Self::Delayed),
-            "QUEUE_MESSAGE_STATE_DEAD_LETTERING" => Some(Self::DeadLettering),
-            "QUEUE_MESSAGE_STATE_STUCK" => Some(Self::Stuck),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod queue_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Manages queues and delivers their messages. Every method needs feature level 6, and fails with
-    /// NOT_READY below it. Any node accepts a unary call, and forwards it to the partitions' leaders.
-    ///
-    /// A queue is a named view of one topic. Its partition leaders lock each message that they deliver,
-    /// and the worker then settles it. Receiving and settling need `consume` on the queue and on its
-    /// topic; Get, List and ListStuck need `see` on the queue; the other methods need `admin` on it.
-    ///
-    /// Errors: UNKNOWN_QUEUE, QUEUE_EXISTS, QUEUE_TOPIC_DELETED and STALE_RECEIPT are permanent.
-    #[derive(Debug, Clone)]
-    pub struct QueueServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl QueueServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> QueueServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> QueueServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            QueueServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Creates a queue and its dead-letter topic, and returns once every partition has stored the
-        /// queue's starting offset. Also needs `consume` on the topic. After a retriable error the queue
-        /// may exist: repeat the request with `if_not_exists`.
-        pub async fn create(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceCreateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceCreateResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Create",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Create"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Describes a queue, the state of each partition, and its workers.
-        pub async fn get(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceGetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceGetResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Get",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Get"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the queues that the caller may see, in ascending order of name.
-        pub async fn list(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceListRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceListResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/List",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "List"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Changes settings. Locks and backoffs that have already begun keep their duration. A new filter
-        /// passes over the waiting messages that do not match it; QueueFilterService.Update keeps them.
-        pub async fn update(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceUpdateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceUpdateResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Update",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Update"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a queue and its state. Its topic and dead-letter topic remain.
-        pub async fn delete(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceDeleteRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceDeleteResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Delete",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Delete"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Works on the partitions of one queue that this node leads, now or later. A worker opens a
-        /// stream to every node that leads a partition of the topic.
-        ///
-        /// If the stream ends without WorkClose, the worker's locks are kept for 2 s. After that, each
-        /// counts as a failed delivery unless the worker has reconnected and extended it. If the worker
-        /// only stops responding, its locks last until they expire.
-        pub async fn work(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Work",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Work"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Locks and returns messages from any partitions. Without a stream, the locks of a lost caller
-        /// are released only when they expire. From feature level 7, these locks and their extensions are
-        /// stored before the response, and outlast any change of leader.
-        ///
-        /// With the response header `highwater-must-drain: true`, the only message may crash its worker.
-        /// A concurrent worker should finish its other messages first, and then run this one alone.
-        pub async fn receive(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceReceiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceReceiveResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Receive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Receive"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Settles or extends messages, and returns once the outcomes are committed.
-        pub async fn acknowledge(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceAcknowledgeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceAcknowledgeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Acknowledge",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Acknowledge"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists messages that were delivered but are not finished.
-        pub async fn list_stuck(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceListStuckRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceListStuckResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/ListStuck",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "ListStuck"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Moves the queue: earlier messages count as acknowledged, and all others are ready. Every
-        /// receipt of those partitions becomes stale.
-        pub async fn seek(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceSeekRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceSeekResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Seek",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Seek"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Makes messages ready again, with a full set of deliveries.
-        pub async fn retry(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceRetryRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceRetryResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Retry",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Retry"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Acknowledges messages that no worker has handled.
-        pub async fn skip(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceSkipRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceSkipResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Skip",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Skip"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns dead letters to this queue, oldest first. Each is returned once. A user's calls to one
-        /// node that follow `has_more` within 30 s cover only the letters that existed at the first.
-        /// DeadLetterService also lists, selects and dismisses letters.
-        pub async fn redrive(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueServiceRedriveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceRedriveResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueService/Redrive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueService", "Redrive"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod queue_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with QueueServiceServer.
-    #[async_trait]
-    pub trait QueueService: std::marker::Send + std::marker::Sync + 'static {
-        /// Creates a queue and its dead-letter topic, and returns once every partition has stored the
-        /// queue's starting offset. Also needs `consume` on the topic. After a retriable error the queue
-        /// may exist: repeat the request with `if_not_exists`.
-        async fn create(
-            &self,
-            request: tonic::Request<super::QueueServiceCreateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceCreateResponse>,
-            tonic::Status,
-        >;
-        /// Describes a queue, the state of each partition, and its workers.
-        async fn get(
-            &self,
-            request: tonic::Request<super::QueueServiceGetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceGetResponse>,
-            tonic::Status,
-        >;
-        /// Lists the queues that the caller may see, in ascending order of name.
-        async fn list(
-            &self,
-            request: tonic::Request<super::QueueServiceListRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceListResponse>,
-            tonic::Status,
-        >;
-        /// Changes settings. Locks and backoffs that have already begun keep their duration. A new filter
-        /// passes over the waiting messages that do not match it; QueueFilterService.Update keeps them.
-        async fn update(
-            &self,
-            request: tonic::Request<super::QueueServiceUpdateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceUpdateResponse>,
-            tonic::Status,
-        >;
-        /// Deletes a queue and its state. Its topic and dead-letter topic remain.
-        async fn delete(
-            &self,
-            request: tonic::Request<super::QueueServiceDeleteRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceDeleteResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the Work method.
-        type WorkStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::WorkResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Works on the partitions of one queue that this node leads, now or later. A worker opens a
-        /// stream to every node that leads a partition of the topic.
-        ///
-        /// If the stream ends without WorkClose, the worker's locks are kept for 2 s. After that, each
-        /// counts as a failed delivery unless the worker has reconnected and extended it. If the worker
-        /// only stops responding, its locks last until they expire.
-        async fn work(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::WorkStream>, tonic::Status>;
-        /// Locks and returns messages from any partitions. Without a stream, the locks of a lost caller
-        /// are released only when they expire. From feature level 7, these locks and their extensions are
-        /// stored before the response, and outlast any change of leader.
-        ///
-        /// With the response header `highwater-must-drain: true`, the only message may crash its worker.
-        /// A concurrent worker should finish its other messages first, and then run this one alone.
-        async fn receive(
-            &self,
-            request: tonic::Request<super::QueueServiceReceiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceReceiveResponse>,
-            tonic::Status,
-        >;
-        /// Settles or extends messages, and returns once the outcomes are committed.
-        async fn acknowledge(
-            &self,
-            request: tonic::Request<super::QueueServiceAcknowledgeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceAcknowledgeResponse>,
-            tonic::Status,
-        >;
-        /// Lists messages that were delivered but are not finished.
-        async fn list_stuck(
-            &self,
-            request: tonic::Request<super::QueueServiceListStuckRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceListStuckResponse>,
-            tonic::Status,
-        >;
-        /// Moves the queue: earlier messages count as acknowledged, and all others are ready. Every
-        /// receipt of those partitions becomes stale.
-        async fn seek(
-            &self,
-            request: tonic::Request<super::QueueServiceSeekRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceSeekResponse>,
-            tonic::Status,
-        >;
-        /// Makes messages ready again, with a full set of deliveries.
-        async fn retry(
-            &self,
-            request: tonic::Request<super::QueueServiceRetryRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceRetryResponse>,
-            tonic::Status,
-        >;
-        /// Acknowledges messages that no worker has handled.
-        async fn skip(
-            &self,
-            request: tonic::Request<super::QueueServiceSkipRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceSkipResponse>,
-            tonic::Status,
-        >;
-        /// Returns dead letters to this queue, oldest first. Each is returned once. A user's calls to one
-        /// node that follow `has_more` within 30 s cover only the letters that existed at the first.
-        /// DeadLetterService also lists, selects and dismisses letters.
-        async fn redrive(
-            &self,
-            request: tonic::Request<super::QueueServiceRedriveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueServiceRedriveResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Manages queues and delivers their messages. Every method needs feature level 6, and fails with
-    /// NOT_READY below it. Any node accepts a unary call, and forwards it to the partitions' leaders.
-    ///
-    /// A queue is a named view of one topic. Its partition leaders lock each message that they deliver,
-    /// and the worker then settles it. Receiving and settling need `consume` on the queue and on its
-    /// topic; Get, List and ListStuck need `see` on the queue; the other methods need `admin` on it.
-    ///
-    /// Errors: UNKNOWN_QUEUE, QUEUE_EXISTS, QUEUE_TOPIC_DELETED and STALE_RECEIPT are permanent.
-    #[derive(Debug)]
-    pub struct QueueServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> QueueServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueServiceServer<T>
-    where
-        T: QueueService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.QueueService/Create" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceCreateRequest>
-                    for CreateSvc<T> {
-                        type Response = super::QueueServiceCreateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceCreateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::create(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Get" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceGetRequest>
-                    for GetSvc<T> {
-                        type Response = super::QueueServiceGetResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceGetRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::get(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceListRequest>
-                    for ListSvc<T> {
-                        type Response = super::QueueServiceListResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceListRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Update" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceUpdateRequest>
-                    for UpdateSvc<T> {
-                        type Response = super::QueueServiceUpdateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceUpdateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::update(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Delete" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceDeleteRequest>
-                    for DeleteSvc<T> {
-                        type Response = super::QueueServiceDeleteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceDeleteRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::delete(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Work" => {
-                    #[allow(non_camel_case_types)]
-                    struct WorkSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::StreamingService<super::WorkRequest>
-                    for WorkSvc<T> {
-                        type Response = super::WorkResponse;
-                        type ResponseStream = T::WorkStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::work(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WorkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Receive" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReceiveSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceReceiveRequest>
-                    for ReceiveSvc<T> {
-                        type Response = super::QueueServiceReceiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceReceiveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::receive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReceiveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Acknowledge" => {
-                    #[allow(non_camel_case_types)]
-                    struct AcknowledgeSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceAcknowledgeRequest>
-                    for AcknowledgeSvc<T> {
-                        type Response = super::QueueServiceAcknowledgeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::QueueServiceAcknowledgeRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::acknowledge(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AcknowledgeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/ListStuck" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListStuckSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceListStuckRequest>
-                    for ListStuckSvc<T> {
-                        type Response = super::QueueServiceListStuckResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceListStuckRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::list_stuck(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListStuckSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Seek" => {
-                    #[allow(non_camel_case_types)]
-                    struct SeekSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceSeekRequest>
-                    for SeekSvc<T> {
-                        type Response = super::QueueServiceSeekResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceSeekRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::seek(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SeekSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Retry" => {
-                    #[allow(non_camel_case_types)]
-                    struct RetrySvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceRetryRequest>
-                    for RetrySvc<T> {
-                        type Response = super::QueueServiceRetryResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceRetryRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::retry(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RetrySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Skip" => {
-                    #[allow(non_camel_case_types)]
-                    struct SkipSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceSkipRequest>
-                    for SkipSvc<T> {
-                        type Response = super::QueueServiceSkipResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceSkipRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::skip(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SkipSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueService/Redrive" => {
-                    #[allow(non_camel_case_types)]
-                    struct RedriveSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::QueueServiceRedriveRequest>
-                    for RedriveSvc<T> {
-                        type Response = super::QueueServiceRedriveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueServiceRedriveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::redrive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RedriveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for QueueServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.QueueService";
-    impl<T> tonic::server::NamedService for QueueServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Complements QueueCounts.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueOutcomes {
-    /// Those of `acknowledged` that have an event, and were not dead-lettered, dropped or purged.
-    #[prost(uint64, tag = "1")]
-    pub succeeded: u64,
-    /// Purged so far.
-    #[prost(uint64, tag = "2")]
-    pub purged: u64,
-    /// The dead letters that are neither redriven, dismissed nor expired; absent if that is unknown.
-    #[prost(uint64, optional, tag = "3")]
-    pub waiting_letters: ::core::option::Option<u64>,
-    /// The events that do not match the queue's filter. QueueCounts does not include them.
-    #[prost(uint64, tag = "4")]
-    pub filtered: u64,
-    /// Those of `ready` that the leader has not examined yet, and that may not be messages.
-    #[prost(uint64, tag = "5")]
-    pub unexamined: u64,
-}
-/// Requests one queue.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeQueueRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-}
-/// One queue.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeQueueResponse {
-    /// Its definition, partitions and workers.
-    #[prost(message, optional, tag = "1")]
-    pub description: ::core::option::Option<QueueServiceGetResponse>,
-    /// The outcomes in each partition, in order.
-    #[prost(message, repeated, tag = "2")]
-    pub outcomes: ::prost::alloc::vec::Vec<QueueOutcomes>,
-}
-/// Requests a page of queues.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SearchQueuesRequest {
-    /// Only queues whose name or topic contains this text, ignoring ASCII case.
-    #[prost(string, tag = "1")]
-    pub text: ::prost::alloc::string::String,
-    /// The other filters, and the page.
-    #[prost(message, optional, tag = "2")]
-    pub list: ::core::option::Option<QueueServiceListRequest>,
-}
-/// A page of queues.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SearchQueuesResponse {
-    /// The queues, by name.
-    #[prost(message, repeated, tag = "1")]
-    pub queues: ::prost::alloc::vec::Vec<QueueStatus>,
-    /// Whether more queues follow.
-    #[prost(bool, tag = "2")]
-    pub has_more: bool,
-}
-/// A queue with the sums over its partitions.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueStatus {
-    /// Its definition, state and counts.
-    #[prost(message, optional, tag = "1")]
-    pub summary: ::core::option::Option<QueueSummary>,
-    /// Only with `with_counts`.
-    #[prost(message, optional, tag = "2")]
-    pub outcomes: ::core::option::Option<QueueOutcomes>,
-}
-/// Requests a page of unfinished messages.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BrowseQueueRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// Only events that match this filter, such as `key=a json.total>100`; empty for all.
-    #[prost(string, tag = "2")]
-    pub filter: ::prost::alloc::string::String,
-    /// The previous page's `next`.
-    #[prost(message, optional, tag = "3")]
-    pub from: ::core::option::Option<QueueOffset>,
-    /// The size of the page, at most 1,000; 0 means 100.
-    #[prost(uint32, tag = "4")]
-    pub count_max: u32,
-}
-/// A page of unfinished messages. It may be short, or even empty, although more follow.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BrowseQueueResponse {
-    /// The messages, by partition and offset.
-    #[prost(message, repeated, tag = "1")]
-    pub messages: ::prost::alloc::vec::Vec<BrowsedMessage>,
-    /// Where the next page starts; absent after the last.
-    #[prost(message, optional, tag = "2")]
-    pub next: ::core::option::Option<QueueOffset>,
-}
-/// An unfinished message. Its key and value are decoded if they have a schema.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BrowsedMessage {
-    /// Its position and state. One that was never delivered is READY.
-    #[prost(message, optional, tag = "1")]
-    pub message: ::core::option::Option<UnfinishedMessage>,
-    /// Its value; absent if it has none.
-    #[prost(message, optional, tag = "2")]
-    pub value: ::core::option::Option<ValuePreview>,
-}
-/// The beginning of a value, as JSON if it has a schema.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ValuePreview {
-    /// At most 1,024 bytes.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub prefix: ::prost::bytes::Bytes,
-    /// Whether the value is longer.
-    #[prost(bool, tag = "2")]
-    pub is_truncated: bool,
-}
-/// Purges a queue.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PurgeQueueRequest {
-    /// The queue's name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
-    #[prost(uint64, tag = "2")]
-    pub queue_id: u64,
-    /// If not empty: only these partitions, and only the messages before these offsets.
-    #[prost(btree_map = "uint32, int64", tag = "3")]
-    pub end_offsets: ::prost::alloc::collections::BTreeMap<u32, i64>,
-    /// Counts the messages, and changes nothing.
-    #[prost(bool, tag = "4")]
-    pub validate_only: bool,
-}
-/// The outcome of a purge. Pass the id and the offsets of a `validate_only` response to the actual
-/// request, so that it spares the messages that were published in between.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PurgeQueueResponse {
-    /// The number of purged messages. Like QueueCounts.ready, it includes unexamined offsets.
-    #[prost(uint64, tag = "1")]
-    pub count: u64,
-    /// The queue's id.
-    #[prost(uint64, tag = "2")]
-    pub queue_id: u64,
-    /// The offset before which each partition was purged.
-    #[prost(btree_map = "uint32, int64", tag = "3")]
-    pub end_offsets: ::prost::alloc::collections::BTreeMap<u32, i64>,
-}
-/// Generated client implementations.
-pub mod queue_admin_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Complements QueueService for operators. Any node accepts a call.
-    #[derive(Debug, Clone)]
-    pub struct QueueAdminServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl QueueAdminServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> QueueAdminServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> QueueAdminServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            QueueAdminServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Like QueueService.Get, with the outcomes of finished messages. Needs `see` on the queue.
-        pub async fn describe(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DescribeQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueAdminService/Describe",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueAdminService", "Describe"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Like QueueService.List, with those outcomes and a search.
-        pub async fn search(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SearchQueuesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SearchQueuesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueAdminService/Search",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueAdminService", "Search"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists unfinished messages without delivering them. Needs `see` on the queue, and `consume` on
-        /// its topic.
-        pub async fn browse(
-            &mut self,
-            request: impl tonic::IntoRequest<super::BrowseQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BrowseQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueAdminService/Browse",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueAdminService", "Browse"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Finishes the ready, delayed and stuck messages. Those in flight or after the start of an open
-        /// transaction remain, as do dead letters and the topic's events. Needs `admin` on the queue, and
-        /// feature level 7. After an error, some partitions may have been purged.
-        pub async fn purge(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PurgeQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PurgeQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.QueueAdminService/Purge",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.QueueAdminService", "Purge"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod queue_admin_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with QueueAdminServiceServer.
-    #[async_trait]
-    pub trait QueueAdminService: std::marker::Send + std::marker::Sync + 'static {
-        /// Like QueueService.Get, with the outcomes of finished messages. Needs `see` on the queue.
-        async fn describe(
-            &self,
-            request: tonic::Request<super::DescribeQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeQueueResponse>,
-            tonic::Status,
-        >;
-        /// Like QueueService.List, with those outcomes and a search.
-        async fn search(
-            &self,
-            request: tonic::Request<super::SearchQueuesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SearchQueuesResponse>,
-            tonic::Status,
-        >;
-        /// Lists unfinished messages without delivering them. Needs `see` on the queue, and `consume` on
-        /// its topic.
-        async fn browse(
-            &self,
-            request: tonic::Request<super::BrowseQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BrowseQueueResponse>,
-            tonic::Status,
-        >;
-        /// Finishes the ready, delayed and stuck messages. Those in flight or after the start of an open
-        /// transaction remain, as do dead letters and the topic's events. Needs `admin` on the queue, and
-        /// feature level 7. After an error, some partitions may have been purged.
-        async fn purge(
-            &self,
-            request: tonic::Request<super::PurgeQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PurgeQueueResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Complements QueueService for operators. Any node accepts a call.
-    #[derive(Debug)]
-    pub struct QueueAdminServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> QueueAdminServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueAdminServiceServer<T>
-    where
-        T: QueueAdminService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.QueueAdminService/Describe" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeSvc<T: QueueAdminService>(pub Arc<T>);
-                    impl<
-                        T: QueueAdminService,
-                    > tonic::server::UnaryService<super::DescribeQueueRequest>
-                    for DescribeSvc<T> {
-                        type Response = super::DescribeQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueAdminService>::describe(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueAdminService/Search" => {
-                    #[allow(non_camel_case_types)]
-                    struct SearchSvc<T: QueueAdminService>(pub Arc<T>);
-                    impl<
-                        T: QueueAdminService,
-                    > tonic::server::UnaryService<super::SearchQueuesRequest>
-                    for SearchSvc<T> {
-                        type Response = super::SearchQueuesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SearchQueuesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueAdminService>::search(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SearchSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueAdminService/Browse" => {
-                    #[allow(non_camel_case_types)]
-                    struct BrowseSvc<T: QueueAdminService>(pub Arc<T>);
-                    impl<
-                        T: QueueAdminService,
-                    > tonic::server::UnaryService<super::BrowseQueueRequest>
-                    for BrowseSvc<T> {
-                        type Response = super::BrowseQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BrowseQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueAdminService>::browse(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BrowseSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.QueueAdminService/Purge" => {
-                    #[allow(non_camel_case_types)]
-                    struct PurgeSvc<T: QueueAdminService>(pub Arc<T>);
-                    impl<
-                        T: QueueAdminService,
-                    > tonic::server::UnaryService<super::PurgeQueueRequest>
-                    for PurgeSvc<T> {
-                        type Response = super::PurgeQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PurgeQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueAdminService>::purge(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PurgeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for QueueAdminServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.QueueAdminService";
-    impl<T> tonic::server::NamedService for QueueAdminServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Consecutive offsets of a dead-letter topic.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeadLetterRange {
-    /// The partition.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// The first offset.
-    #[prost(int64, tag = "2")]
-    pub start_offset: i64,
-    /// The offset after the last.
-    #[prost(int64, tag = "3")]
-    pub end_offset: i64,
-}
-/// Selects dead letters and an action.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeadLetterServiceProcessRequest {
-    /// The action.
-    #[prost(enumeration = "DeadLetterAction", tag = "1")]
-    pub action: i32,
-    /// The queue whose letters are meant. Exactly one of this and `topic` must be set.
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// The dead-letter topic of consumer groups.
-    #[prost(string, tag = "3")]
-    pub topic: ::prost::alloc::string::String,
-    /// With `topic`: leaves out the letters that name another group. Empty for all groups.
-    #[prost(string, tag = "4")]
-    pub group: ::prost::alloc::string::String,
-    /// Only the letters in these ranges, of which there may be 1,000. Empty for all letters.
-    #[prost(message, repeated, tag = "5")]
-    pub ranges: ::prost::alloc::vec::Vec<DeadLetterRange>,
-    /// The most letters to list (up to 1,000), or to redrive or dismiss (up to 10,000), in this step.
-    /// 0 means that limit.
-    #[prost(uint32, tag = "6")]
-    pub count_max: u32,
-    /// When redriving a queue: publishes a letter whose original is gone to the queue's topic. For a
-    /// group: allows copies in a compacted topic, where they replace newer values of their keys.
-    #[prost(bool, tag = "7")]
-    pub republish: bool,
-    /// When redriving `ranges`: includes letters that are not waiting, although their jobs may be done.
-    #[prost(bool, tag = "8")]
-    pub again: bool,
-    /// The cursor of the previous step; empty for the first.
-    #[prost(string, tag = "9")]
-    pub cursor: ::prost::alloc::string::String,
-    /// Only letters that match this filter, such as `key=a timeout`. A step then examines at most
-    /// `count_max` and 1,000 letters.
-    #[prost(string, tag = "10")]
-    pub filter: ::prost::alloc::string::String,
-    /// When listing: also returns the values, and decodes keys that have a schema. A filter implies it.
-    #[prost(bool, tag = "11")]
-    pub with_values: bool,
-}
-/// The outcome of one step.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeadLetterServiceProcessResponse {
-    /// Continues the action; empty if it is complete.
-    #[prost(string, tag = "1")]
-    pub cursor: ::prost::alloc::string::String,
-    /// The listed letters. Those of one original partition are in the order of their failures.
-    #[prost(message, repeated, tag = "2")]
-    pub letters: ::prost::alloc::vec::Vec<DeadLetter>,
-    /// In the first step of a list without `group`: the number of all waiting letters, if it is known.
-    /// It ignores `filter`, and for a topic also `ranges`.
-    #[prost(uint64, optional, tag = "3")]
-    pub waiting: ::core::option::Option<u64>,
-    /// The number of a queue's messages that are ready again.
-    #[prost(uint64, tag = "4")]
-    pub reopened: u64,
-    /// The number of letters that were published to their original topic.
-    #[prost(uint64, tag = "5")]
-    pub republished: u64,
-    /// The number of letters that were dismissed, or closed because their job had been returned before.
-    #[prost(uint64, tag = "6")]
-    pub dismissed: u64,
-    /// The number of a queue's letters that keep waiting, because they need `republish`.
-    #[prost(uint64, tag = "7")]
-    pub missing: u64,
-    /// The number of letters that were closed because they hold no copy of their deleted original.
-    #[prost(uint64, tag = "8")]
-    pub lost: u64,
-    /// The number of a group's letters that keep waiting, because they cannot be published.
-    #[prost(uint64, tag = "9")]
-    pub rejected: u64,
-    /// Why the last of them was rejected.
-    #[prost(string, tag = "10")]
-    pub rejection: ::prost::alloc::string::String,
-    /// The number of letters that were deleted while they were waiting. It is reported until a redrive
-    /// or a dismissal has reported it. For a topic, it counts offsets.
-    #[prost(uint64, tag = "11")]
-    pub expired: u64,
-    /// Where the last letter of a group was published.
-    #[prost(message, optional, tag = "12")]
-    pub last_copy: ::core::option::Option<QueueOffset>,
-}
-/// A waiting letter. The fields from `original_topic` on are empty if it lacks their headers.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeadLetter {
-    /// Its partition in the dead-letter topic.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// Its offset there.
-    #[prost(int64, tag = "2")]
-    pub offset: i64,
-    /// The first 256 bytes of its key.
-    #[prost(bytes = "bytes", optional, tag = "3")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// The original's topic.
-    #[prost(string, tag = "4")]
-    pub original_topic: ::prost::alloc::string::String,
-    /// The original's partition and offset.
-    #[prost(message, optional, tag = "5")]
-    pub original: ::core::option::Option<QueueOffset>,
-    /// The queue or consumer group that gave up on it.
-    #[prost(string, tag = "6")]
-    pub group: ::prost::alloc::string::String,
-    /// The number of attempts.
-    #[prost(uint32, tag = "7")]
-    pub attempts: u32,
-    /// The first 1,024 bytes of the reason for its failure.
-    #[prost(string, tag = "8")]
-    pub reason: ::prost::alloc::string::String,
-    /// Its timestamp, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "9")]
-    pub timestamp_ms: i64,
-    /// With `with_values`: its value, if it has one.
-    #[prost(message, optional, tag = "10")]
-    pub value: ::core::option::Option<ValuePreview>,
-}
-/// What to do with dead letters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum DeadLetterAction {
-    /// Not valid.
-    Unspecified = 0,
-    /// Describes them.
-    List = 1,
-    /// Reopens a queue's original messages, or publishes a group's letters to their original partition.
-    Redrive = 2,
-    /// Ends their wait without delivering them. They stay in their topic.
-    Dismiss = 3,
-}
-impl DeadLetterAction {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "DEAD_LETTER_ACTION_UNSPECIFIED",
-            Self::List => "DEAD_LETTER_ACTION_LIST",
-            Self::Redrive => "DEAD_LETTER_ACTION_REDRIVE",
-            Self::Dismiss => "DEAD_LETTER_ACTION_DISMISS",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "DEAD_LETTER_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
-            "DEAD_LETTER_ACTION_LIST" => Some(Self::List),
-            "DEAD_LETTER_ACTION_REDRIVE" => Some(Self::Redrive),
-            "DEAD_LETTER_ACTION_DISMISS" => Some(Self::Dismiss),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod dead_letter_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Lists, redrives and dismisses the dead letters that are waiting. Any node accepts a call.
-    #[derive(Debug, Clone)]
-    pub struct DeadLetterServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl DeadLetterServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> DeadLetterServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> DeadLetterServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            DeadLetterServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Performs one step of an action. Repeat the request with the response's cursor until that is
-        /// empty: the steps cover the letters that existed at the first. A step may be repeated after an
-        /// error, unless `again` is set.
-        ///
-        /// Needs `consume` on the dead-letter topic, and `publish` on a topic that gets a copy. For a
-        /// queue, listing needs `see` on it, and the other actions `admin`. For a topic, dismissing needs
-        /// `consume` on the group `TOPIC.returned`, as does redriving anything but single letters.
-        pub async fn process(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeadLetterServiceProcessRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadLetterServiceProcessResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.DeadLetterService/Process",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.DeadLetterService", "Process"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod dead_letter_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with DeadLetterServiceServer.
-    #[async_trait]
-    pub trait DeadLetterService: std::marker::Send + std::marker::Sync + 'static {
-        /// Performs one step of an action. Repeat the request with the response's cursor until that is
-        /// empty: the steps cover the letters that existed at the first. A step may be repeated after an
-        /// error, unless `again` is set.
-        ///
-        /// Needs `consume` on the dead-letter topic, and `publish` on a topic that gets a copy. For a
-        /// queue, listing needs `see` on it, and the other actions `admin`. For a topic, dismissing needs
-        /// `consume` on the group `TOPIC.returned`, as does redriving anything but single letters.
-        async fn process(
-            &self,
-            request: tonic::Request<super::DeadLetterServiceProcessRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadLetterServiceProcessResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Lists, redrives and dismisses the dead letters that are waiting. Any node accepts a call.
-    #[derive(Debug)]
-    pub struct DeadLetterServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> DeadLetterServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for DeadLetterServiceServer<T>
-    where
-        T: DeadLetterService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.DeadLetterService/Process" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProcessSvc<T: DeadLetterService>(pub Arc<T>);
-                    impl<
-                        T: DeadLetterService,
-                    > tonic::server::UnaryService<super::DeadLetterServiceProcessRequest>
-                    for ProcessSvc<T> {
-                        type Response = super::DeadLetterServiceProcessResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::DeadLetterServiceProcessRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as DeadLetterService>::process(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProcessSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for DeadLetterServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.DeadLetterService";
-    impl<T> tonic::server::NamedService for DeadLetterServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 /// What a member sends.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinRequest {
@@ -10215,6 +5800,2205 @@ pub mod inspection_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A queue's definition.
+///
+/// Settings, with their defaults. A duration needs a unit: ms, s, m, h or d.
+///
+/// ```text,text
+/// filter                           only events that match: see FilteredConsumerService
+/// order              none          none, key (one message in flight per key) or partition
+/// lock               30s           how long a delivery or an extension locks a message
+/// lock_max           12h           the limit of one delivery's lock, with all extensions
+/// max_deliveries     10            deliveries before the message has failed
+/// backoff            1s            the delay after the first failed delivery; it then doubles
+/// backoff_max        10m           the limit of that delay
+/// unacked_max        10000         delivered, unfinished messages in each partition
+/// on_failure         dead-letter   for rejected and failed messages: dead-letter, keep or drop
+/// dead_letter_topic  NAME.dead-letter
+/// retention          topic         topic, hold or acknowledged
+/// isolation          committed     committed or uncommitted
+/// paused             false         whether deliveries are suspended
+/// ```
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Queue {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Distinguishes queues that had the same name. Never 0.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    /// The topic's name.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's id.
+    #[prost(string, tag = "4")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// Whether the topic was deleted. The queue never attaches to a new topic of that name.
+    #[prost(bool, tag = "5")]
+    pub is_topic_deleted: bool,
+    /// The topic's partition count; 0 if it was deleted.
+    #[prost(uint32, tag = "6")]
+    pub partition_count: u32,
+    /// Every setting, with its value in canonical form.
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub settings: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The settings that were set explicitly, in canonical form.
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub overrides: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Creates a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceCreateRequest {
+    /// 1 to 237 letters, digits, '.', '\_' or '-', not starting with "\_\_". `GROUP:TOPIC` is valid too,
+    /// and is the queue of a Kafka share group.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topic, which must exist.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Settings that differ from the defaults.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub settings: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Where the queue starts in each partition; absent means the first retained record. An offset
+    /// outside the log is moved to its nearest end. In partitions that are added later, it starts at 0.
+    #[prost(message, optional, tag = "4")]
+    pub start: ::core::option::Option<Position>,
+    /// Starting offsets by partition, which take precedence over `start`.
+    #[prost(btree_map = "uint32, int64", tag = "5")]
+    pub start_offsets: ::prost::alloc::collections::BTreeMap<u32, i64>,
+    /// Succeeds without a change if the topic already has a queue of this name.
+    #[prost(bool, tag = "6")]
+    pub if_not_exists: bool,
+    /// Checks the request, and changes nothing. The response's queue then has the id 0.
+    #[prost(bool, tag = "7")]
+    pub validate_only: bool,
+}
+/// The queue exists.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceCreateResponse {
+    /// The queue.
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+    /// False if `if_not_exists` found the queue.
+    #[prost(bool, tag = "2")]
+    pub is_new: bool,
+}
+/// Requests one queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceGetRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Returns only the definition, without contacting the partitions' leaders.
+    #[prost(bool, tag = "2")]
+    pub definition_only: bool,
+    /// Also returns each partition's `progress`.
+    #[prost(bool, tag = "3")]
+    pub with_progress: bool,
+}
+/// One queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceGetResponse {
+    /// Its definition.
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+    /// Every partition, in order. Empty if the topic was deleted.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<QueuePartition>,
+    /// The connected workers, sorted by name. At most 1,000.
+    #[prost(message, repeated, tag = "3")]
+    pub workers: ::prost::alloc::vec::Vec<QueueWorker>,
+}
+/// Numbers of offsets. The first seven and QueueOutcomes.filtered add up to the offsets between the
+/// queue's start and the high watermark.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueCounts {
+    /// Waiting for a worker.
+    #[prost(uint64, tag = "1")]
+    pub ready: u64,
+    /// Locked by a worker.
+    #[prost(uint64, tag = "2")]
+    pub in_flight: u64,
+    /// Waiting for the end of a backoff.
+    #[prost(uint64, tag = "3")]
+    pub delayed: u64,
+    /// Being copied to the dead-letter topic.
+    #[prost(uint64, tag = "4")]
+    pub dead_lettering: u64,
+    /// Failed, and kept until an operator retries or skips them.
+    #[prost(uint64, tag = "5")]
+    pub stuck: u64,
+    /// Finished, including dead letters, dropped and purged messages, and offsets without an event.
+    #[prost(uint64, tag = "6")]
+    pub acknowledged: u64,
+    /// Deleted by retention or compaction before they were finished.
+    #[prost(uint64, tag = "7")]
+    pub expired: u64,
+    /// Copied to the dead-letter topic so far.
+    #[prost(uint64, tag = "8")]
+    pub dead_lettered: u64,
+    /// Discarded by `on_failure=drop` so far.
+    #[prost(uint64, tag = "9")]
+    pub dropped: u64,
+}
+/// A queue's state in one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePartition {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Why it is or is not delivering.
+    #[prost(enumeration = "QueuePartitionState", tag = "2")]
+    pub state: i32,
+    /// Its messages, by state.
+    #[prost(message, optional, tag = "3")]
+    pub counts: ::core::option::Option<QueueCounts>,
+    /// Its leader; 0 if there is none.
+    #[prost(uint64, tag = "4")]
+    pub leader_node_id: u64,
+    /// The offset at which the queue started.
+    #[prost(int64, tag = "5")]
+    pub start_offset: i64,
+    /// Every message below this offset is finished, unless an operator has reopened it.
+    #[prost(int64, tag = "6")]
+    pub ack_floor: i64,
+    /// The first offset that cannot be delivered yet.
+    #[prost(int64, tag = "7")]
+    pub high_watermark: i64,
+    /// The unfinished message or open transaction that holds back others.
+    #[prost(int64, optional, tag = "8")]
+    pub blocking_offset: ::core::option::Option<i64>,
+    /// When the earliest backoff ends, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "9")]
+    pub delayed_until_ms: ::core::option::Option<i64>,
+    /// The timestamp of the oldest unfinished message, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "10")]
+    pub oldest_timestamp_ms: ::core::option::Option<i64>,
+    /// The lowest unfinished offset, including reopened messages; the high watermark if there is none.
+    #[prost(int64, tag = "11")]
+    pub first_unfinished_offset: i64,
+    /// Which messages are finished. Only with `with_progress`.
+    #[prost(message, optional, tag = "12")]
+    pub progress: ::core::option::Option<QueueProgress>,
+}
+/// The finished messages of a partition. A Seek to `end_offset`, followed by a Retry of `unfinished`,
+/// brings a queue to this state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueProgress {
+    /// No message at or above this offset is finished.
+    #[prost(int64, tag = "1")]
+    pub end_offset: i64,
+    /// The messages below `end_offset` that are not finished, in ascending order.
+    #[prost(int64, repeated, tag = "2")]
+    pub unfinished: ::prost::alloc::vec::Vec<i64>,
+}
+/// A worker that is connected, or holds locks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueWorker {
+    /// Its name, for people to read.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of messages that it holds.
+    #[prost(uint64, tag = "2")]
+    pub in_flight: u64,
+}
+/// Requests a page of queues.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceListRequest {
+    /// Only queues of this topic; empty for all.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only names after this one: the last name of the previous page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// The size of the page, at most 1,000; 0 means 1,000.
+    #[prost(uint32, tag = "3")]
+    pub count_max: u32,
+    /// Whether to request the counts from the partitions' leaders.
+    #[prost(bool, tag = "4")]
+    pub with_counts: bool,
+}
+/// A page of queues.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceListResponse {
+    /// The queues, by name.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<QueueSummary>,
+    /// Whether more queues follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// A queue in a list.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueSummary {
+    /// Its definition.
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+    /// With `with_counts`: the sums over the partitions whose leader responded.
+    #[prost(message, optional, tag = "2")]
+    pub counts: ::core::option::Option<QueueCounts>,
+    /// With `with_counts`: the number of partitions whose leader did not respond.
+    #[prost(uint32, tag = "3")]
+    pub partitions_missing: u32,
+    /// With `with_counts`: the state of the partition that most needs attention.
+    #[prost(enumeration = "QueuePartitionState", tag = "4")]
+    pub state: i32,
+}
+/// Changes a queue's settings.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceUpdateRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Settings to set. `order` is fixed when the queue is created.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub set: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Settings to reset to their defaults.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Checks the request, and changes nothing.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// The settings were changed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceUpdateResponse {
+    /// The queue with its new settings.
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+}
+/// Deletes a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceDeleteRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+}
+/// The queue was deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceDeleteResponse {}
+/// Identifies one delivery of a message. Return it unchanged. From feature level 7, every field is
+/// below 2^53, so a JavaScript number holds it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueReceipt {
+    /// The message's partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The message's offset.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    /// The delivery's id.
+    #[prost(fixed64, tag = "3")]
+    pub delivery_id: u64,
+    /// Opaque. It changes with each Seek, and may change with the leader.
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
+}
+/// A locked message.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueMessage {
+    /// Identifies this delivery.
+    #[prost(message, optional, tag = "1")]
+    pub receipt: ::core::option::Option<QueueReceipt>,
+    /// The event.
+    #[prost(message, optional, tag = "2")]
+    pub record: ::core::option::Option<FetchedRecord>,
+    /// 1 for the first delivery, plus 1 for each failed one.
+    #[prost(uint32, tag = "3")]
+    pub delivery_count: u32,
+}
+/// One action on some messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Settlement {
+    /// The action.
+    #[prost(enumeration = "SettleAction", tag = "1")]
+    pub action: i32,
+    /// The messages. A request has at most 10,000 receipts in all.
+    #[prost(message, repeated, tag = "2")]
+    pub receipts: ::prost::alloc::vec::Vec<QueueReceipt>,
+    /// For RETRY and REJECT: the error, which operators see. The broker shortens a long one.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    /// For RETRY: replaces the backoff. For RELEASE: delays the next delivery. At most 12 hours.
+    #[prost(uint64, optional, tag = "4")]
+    pub delay_ms: ::core::option::Option<u64>,
+}
+/// Receipts whose action failed for one cause.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettlementFailure {
+    /// The receipts, as they were sent.
+    #[prost(message, repeated, tag = "1")]
+    pub receipts: ::prost::alloc::vec::Vec<QueueReceipt>,
+    /// STALE_RECEIPT if the lock is lost for good. After a retriable error, such as NOT_LEADER or
+    /// OUTCOME_UNKNOWN, send the action to the partition's current leader.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<ErrorDetail>,
+}
+/// What a worker sends on a Work stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkRequest {
+    /// The message type.
+    #[prost(oneof = "work_request::Message", tags = "1, 2, 3, 4")]
+    pub message: ::core::option::Option<work_request::Message>,
+}
+/// Nested message and enum types in `WorkRequest`.
+pub mod work_request {
+    /// The message type.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        /// Sent first, exactly once.
+        #[prost(message, tag = "1")]
+        Open(super::WorkOpen),
+        /// Requests messages.
+        #[prost(message, tag = "2")]
+        Pull(super::WorkPull),
+        /// Settles or extends messages.
+        #[prost(message, tag = "3")]
+        Settle(super::WorkSettle),
+        /// Sent last, for a clean shutdown.
+        #[prost(message, tag = "4")]
+        Close(super::WorkClose),
+    }
+}
+/// Opens a Work stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkOpen {
+    /// Identifies the client. Its `client_id` is the worker's name for operators.
+    #[prost(message, optional, tag = "1")]
+    pub client: ::core::option::Option<ClientInfo>,
+    /// The queue's name.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// If not 0, the stream fails with UNKNOWN_QUEUE unless the queue has this id.
+    #[prost(uint64, tag = "3")]
+    pub queue_id: u64,
+    /// Random, not 0, and the same on all streams of one worker, also after a reconnect.
+    #[prost(fixed64, tag = "4")]
+    pub worker_id: u64,
+}
+/// Requests messages. Each pull gets exactly one WorkDelivery, in order. A pull that is still
+/// waiting when the next one arrives gets an empty one, so a pull of 0 messages cancels it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkPull {
+    /// The most messages to deliver; capped at 10,000.
+    #[prost(uint32, tag = "1")]
+    pub count_max: u32,
+    /// The approximate size limit, capped at 2 MiB; 0 means 1 MiB. The last message may exceed it.
+    #[prost(uint32, tag = "2")]
+    pub bytes_max: u32,
+    /// How long to wait for the first message, at most 60,000; 0 returns immediately.
+    #[prost(uint32, tag = "3")]
+    pub wait_ms_max: u32,
+    /// Whether the worker holds messages from other nodes. A worker that sets this must obey
+    /// `must_drain`.
+    #[prost(bool, tag = "4")]
+    pub is_busy_elsewhere: bool,
+}
+/// Settles or extends messages. Requests may be pipelined, and their responses may be reordered.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkSettle {
+    /// Returned in the response.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The actions, which are applied in order.
+    #[prost(message, repeated, tag = "2")]
+    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
+}
+/// Ends a Work stream cleanly: the broker responds to the pending requests, releases the worker's
+/// other messages without counting a failure, and ends the stream. A half-close cannot mean this,
+/// because gRPC libraries report a cancelled stream in the same way.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkClose {}
+/// What a broker sends on a Work stream. An error that concerns the whole queue ends the stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkResponse {
+    /// The message type.
+    #[prost(oneof = "work_response::Message", tags = "1, 2, 3, 4, 5")]
+    pub message: ::core::option::Option<work_response::Message>,
+}
+/// Nested message and enum types in `WorkResponse`.
+pub mod work_response {
+    /// The message type.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        /// Sent first, and again when the settings or the node's partitions change.
+        #[prost(message, tag = "1")]
+        Assignment(super::WorkAssignment),
+        /// Messages may be ready. Sent when no pull is waiting, and at most once between two pulls.
+        #[prost(message, tag = "2")]
+        Ready(super::WorkReady),
+        /// The response to a pull.
+        #[prost(message, tag = "3")]
+        Delivery(super::WorkDelivery),
+        /// The response to a WorkSettle, after its outcomes are committed.
+        #[prost(message, tag = "4")]
+        Settled(super::WorkSettled),
+        /// Sent after one idle second.
+        #[prost(message, tag = "5")]
+        Heartbeat(super::WorkHeartbeat),
+    }
+}
+/// The queue, and the partitions that this stream serves.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkAssignment {
+    /// The responding broker.
+    #[prost(message, optional, tag = "1")]
+    pub broker: ::core::option::Option<BrokerInfo>,
+    /// The queue.
+    #[prost(message, optional, tag = "2")]
+    pub queue: ::core::option::Option<Queue>,
+    /// The partitions that this node leads, in order. If they or the queue's partition count have
+    /// changed, the worker refreshes the topic's leaders, and extends its locks at the new ones.
+    #[prost(uint32, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+}
+/// A pull would probably return messages. Another worker may take them first.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkReady {}
+/// Locked messages, in offset order within each partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkDelivery {
+    /// The messages; empty if none became ready in time.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<QueueMessage>,
+    /// The duration of their locks. If the leader changes, the worker must extend them within 2 s.
+    #[prost(uint64, tag = "2")]
+    pub lock_ms: u64,
+    /// A message that may crash its worker is delivered alone: it is this delivery's only message, or
+    /// it waits for an idle worker. The worker should pull nothing more, from any node, until it holds
+    /// nothing or, if this delivery is empty, for 1 s.
+    #[prost(bool, tag = "3")]
+    pub must_drain: bool,
+}
+/// The outcome of a WorkSettle.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkSettled {
+    /// The request's id.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Every receipt that is not listed here succeeded.
+    #[prost(message, repeated, tag = "2")]
+    pub failures: ::prost::alloc::vec::Vec<SettlementFailure>,
+}
+/// A keepalive on an idle Work stream.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkHeartbeat {}
+/// Requests messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceReceiveRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+    /// The most messages to return, at most 10,000; 0 means 1.
+    #[prost(uint32, tag = "3")]
+    pub count_max: u32,
+    /// The approximate size limit, capped at 2 MiB; 0 means 1 MiB. The last message may exceed it.
+    #[prost(uint32, tag = "4")]
+    pub bytes_max: u32,
+    /// How long to wait for the first message, at most 60,000; 0 returns immediately.
+    #[prost(uint32, tag = "5")]
+    pub wait_ms_max: u32,
+    /// The worker's name for operators; empty means the caller's user name or address.
+    #[prost(string, tag = "6")]
+    pub worker: ::prost::alloc::string::String,
+}
+/// Locked messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceReceiveResponse {
+    /// The queue's id, to pass to Acknowledge.
+    #[prost(uint64, tag = "1")]
+    pub queue_id: u64,
+    /// The queue's topic.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The messages; empty if none became ready in time.
+    #[prost(message, repeated, tag = "3")]
+    pub messages: ::prost::alloc::vec::Vec<QueueMessage>,
+    /// The duration of their locks.
+    #[prost(uint64, tag = "4")]
+    pub lock_ms: u64,
+}
+/// Settles or extends messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceAcknowledgeRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+    /// The actions, which are applied in order.
+    #[prost(message, repeated, tag = "3")]
+    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
+}
+/// The outcomes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceAcknowledgeResponse {
+    /// Every receipt that is not listed here succeeded.
+    #[prost(message, repeated, tag = "1")]
+    pub failures: ::prost::alloc::vec::Vec<SettlementFailure>,
+}
+/// A message's place in the queue's topic.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueOffset {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The offset.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+}
+/// Requests a page of unfinished messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceListStuckRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Only this partition.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// Only messages in one of these states; empty for all.
+    #[prost(enumeration = "QueueMessageState", repeated, tag = "3")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+    /// Only messages after this one: the last of the previous page.
+    #[prost(message, optional, tag = "4")]
+    pub after: ::core::option::Option<QueueOffset>,
+    /// The size of the page, at most 1,000; 0 means 100.
+    #[prost(uint32, tag = "5")]
+    pub count_max: u32,
+}
+/// A page of unfinished messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceListStuckResponse {
+    /// The messages, by partition and offset.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<UnfinishedMessage>,
+    /// Whether more messages follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+    /// The partitions whose leader did not respond.
+    #[prost(uint32, repeated, tag = "3")]
+    pub partitions_missing: ::prost::alloc::vec::Vec<u32>,
+}
+/// A message that was delivered but is not finished.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnfinishedMessage {
+    /// Its partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Its offset.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    /// Its state.
+    #[prost(enumeration = "QueueMessageState", tag = "3")]
+    pub state: i32,
+    /// The first 256 bytes of its key. Absent if it has none, or the caller may not consume the topic.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The number of deliveries so far, including one in flight.
+    #[prost(uint32, tag = "5")]
+    pub delivery_count: u32,
+    /// Why the last delivery failed. Empty if none did, or the caller may not consume the topic.
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+    /// The event's timestamp, in milliseconds since the Unix epoch; absent if it cannot be read.
+    #[prost(int64, optional, tag = "7")]
+    pub timestamp_ms: ::core::option::Option<i64>,
+    /// The name of the worker that holds it.
+    #[prost(string, tag = "8")]
+    pub worker: ::prost::alloc::string::String,
+    /// When its lock or backoff ends, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "9")]
+    pub until_ms: ::core::option::Option<i64>,
+}
+/// Moves a queue. After an error, some partitions may have moved.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceSeekRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Only this partition. Required for an offset, unless the topic has one partition.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// The first message to deliver. An offset outside the log fails with OFFSET_OUT_OF_RANGE.
+    #[prost(message, optional, tag = "3")]
+    pub position: ::core::option::Option<Position>,
+}
+/// The queue was moved.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceSeekResponse {
+    /// The new ack floor of each partition that was moved.
+    #[prost(message, repeated, tag = "1")]
+    pub floors: ::prost::alloc::vec::Vec<QueueOffset>,
+}
+/// Selects messages for Retry and Skip.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueSelection {
+    /// Only this partition. Required with `offsets`, unless the topic has one partition.
+    #[prost(uint32, optional, tag = "1")]
+    pub partition: ::core::option::Option<u32>,
+    /// Messages by offset, at most 10,000.
+    #[prost(int64, repeated, tag = "2")]
+    pub offsets: ::prost::alloc::vec::Vec<i64>,
+    /// Selects every stuck message. Exactly one of this and `offsets` must be set.
+    #[prost(bool, tag = "3")]
+    pub all_stuck: bool,
+}
+/// Makes stuck, delayed or acknowledged messages ready.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceRetryRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The messages.
+    #[prost(message, optional, tag = "2")]
+    pub selection: ::core::option::Option<QueueSelection>,
+}
+/// The messages are ready.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceRetryResponse {
+    /// The number of messages whose state changed.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+/// Acknowledges unfinished messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceSkipRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The messages.
+    #[prost(message, optional, tag = "2")]
+    pub selection: ::core::option::Option<QueueSelection>,
+}
+/// The messages are acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceSkipResponse {
+    /// The number of messages whose state changed.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+/// Returns dead letters to their queue by reopening the original messages, so that no other reader
+/// of the topic sees them again. Also needs `consume` on the dead-letter topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceRedriveRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The most dead letters to return, at most 10,000; 0 means 10,000.
+    #[prost(uint32, tag = "2")]
+    pub count_max: u32,
+    /// If an original has been deleted, publishes the dead letter to the queue's topic, where every
+    /// reader sees it. Needs `publish` on that topic.
+    #[prost(bool, tag = "3")]
+    pub republish: bool,
+}
+/// The outcome of a redrive.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceRedriveResponse {
+    /// The number of original messages that are ready again.
+    #[prost(uint64, tag = "1")]
+    pub reopened: u64,
+    /// The number of dead letters that were published again.
+    #[prost(uint64, tag = "2")]
+    pub republished: u64,
+    /// The number of dead letters that were not returned because the original has been deleted. A
+    /// call with `republish` returns them.
+    #[prost(uint64, tag = "3")]
+    pub missing: u64,
+    /// Whether a limit ended the call before the last dead letter; call again to continue.
+    #[prost(bool, tag = "4")]
+    pub has_more: bool,
+    /// The number of dead letters that cannot be returned, because the original was deleted before it
+    /// could be copied, or the letter has expired. Each is counted by one call only.
+    #[prost(uint64, tag = "5")]
+    pub lost: u64,
+}
+/// Why a partition is or is not delivering.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueuePartitionState {
+    /// Never sent.
+    Unspecified = 0,
+    /// Messages are ready, and workers are connected.
+    Flowing = 1,
+    /// No message is ready, in flight, delayed or stuck.
+    CaughtUp = 2,
+    /// Messages are ready, but no worker is connected.
+    NoWorkers = 3,
+    /// Workers hold every message that can be delivered.
+    AllInFlight = 4,
+    /// The next delivery follows a backoff, at `delayed_until_ms`.
+    Delayed = 5,
+    /// Every ready message waits for an earlier one with its key.
+    BlockedByKeys = 6,
+    /// The partition has reached `unacked_max`.
+    TooManyUnacknowledged = 7,
+    /// A new leader is waiting for workers to report their locks.
+    WorkersReconnecting = 8,
+    /// The setting `paused` is true.
+    Paused = 9,
+    /// No leader responded, so the counts are unknown.
+    LeaderMissing = 10,
+    /// The remaining messages follow the first event of an open transaction, at `blocking_offset`.
+    BlockedByTransaction = 11,
+    /// Nothing can be delivered, and messages are stuck until an operator retries or skips them.
+    Stuck = 12,
+}
+impl QueuePartitionState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_PARTITION_STATE_UNSPECIFIED",
+            Self::Flowing => "QUEUE_PARTITION_STATE_FLOWING",
+            Self::CaughtUp => "QUEUE_PARTITION_STATE_CAUGHT_UP",
+            Self::NoWorkers => "QUEUE_PARTITION_STATE_NO_WORKERS",
+            Self::AllInFlight => "QUEUE_PARTITION_STATE_ALL_IN_FLIGHT",
+            Self::Delayed => "QUEUE_PARTITION_STATE_DELAYED",
+            Self::BlockedByKeys => "QUEUE_PARTITION_STATE_BLOCKED_BY_KEYS",
+            Self::TooManyUnacknowledged => {
+                "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED"
+            }
+            Self::WorkersReconnecting => "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING",
+            Self::Paused => "QUEUE_PARTITION_STATE_PAUSED",
+            Self::LeaderMissing => "QUEUE_PARTITION_STATE_LEADER_MISSING",
+            Self::BlockedByTransaction => "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION",
+            Self::Stuck => "QUEUE_PARTITION_STATE_STUCK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_PARTITION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_PARTITION_STATE_FLOWING" => Some(Self::Flowing),
+            "QUEUE_PARTITION_STATE_CAUGHT_UP" => Some(Self::CaughtUp),
+            "QUEUE_PARTITION_STATE_NO_WORKERS" => Some(Self::NoWorkers),
+            "QUEUE_PARTITION_STATE_ALL_IN_FLIGHT" => Some(Self::AllInFlight),
+            "QUEUE_PARTITION_STATE_DELAYED" => Some(Self::Delayed),
+            "QUEUE_PARTITION_STATE_BLOCKED_BY_KEYS" => Some(Self::BlockedByKeys),
+            "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED" => {
+                Some(Self::TooManyUnacknowledged)
+            }
+            "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING" => {
+                Some(Self::WorkersReconnecting)
+            }
+            "QUEUE_PARTITION_STATE_PAUSED" => Some(Self::Paused),
+            "QUEUE_PARTITION_STATE_LEADER_MISSING" => Some(Self::LeaderMissing),
+            "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION" => {
+                Some(Self::BlockedByTransaction)
+            }
+            "QUEUE_PARTITION_STATE_STUCK" => Some(Self::Stuck),
+            _ => None,
+        }
+    }
+}
+/// What a worker does with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SettleAction {
+    /// Not valid.
+    Unspecified = 0,
+    /// The message is finished. This succeeds even after the lock was lost, unless another worker
+    /// holds the message or the queue was moved by Seek. Repeating it succeeds too.
+    Acknowledge = 1,
+    /// The delivery failed. The message is delivered again after a backoff, if it has deliveries left.
+    Retry = 2,
+    /// The message can never be handled, and `on_failure` applies at once.
+    Reject = 3,
+    /// Restarts the lock, up to `lock_max`. Through Acknowledge, the new lock is stored.
+    ///
+    /// On a new Work stream or a new leader, this also reports that the worker still holds the message,
+    /// and must arrive within 2 s. Success confirms the lock: no other worker gets the message within
+    /// 1 s of when the request was sent, even if the leader fails, unless the lock is shorter than that.
+    Extend = 4,
+    /// Gives up the lock without counting a failure.
+    Release = 5,
+}
+impl SettleAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SETTLE_ACTION_UNSPECIFIED",
+            Self::Acknowledge => "SETTLE_ACTION_ACKNOWLEDGE",
+            Self::Retry => "SETTLE_ACTION_RETRY",
+            Self::Reject => "SETTLE_ACTION_REJECT",
+            Self::Extend => "SETTLE_ACTION_EXTEND",
+            Self::Release => "SETTLE_ACTION_RELEASE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SETTLE_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "SETTLE_ACTION_ACKNOWLEDGE" => Some(Self::Acknowledge),
+            "SETTLE_ACTION_RETRY" => Some(Self::Retry),
+            "SETTLE_ACTION_REJECT" => Some(Self::Reject),
+            "SETTLE_ACTION_EXTEND" => Some(Self::Extend),
+            "SETTLE_ACTION_RELEASE" => Some(Self::Release),
+            _ => None,
+        }
+    }
+}
+/// The state of a message that was delivered but is not finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueMessageState {
+    /// Never sent.
+    Unspecified = 0,
+    /// It has failed before or was reopened, and waits for a worker.
+    Ready = 1,
+    /// A worker holds it.
+    InFlight = 2,
+    /// It waits for the end of a backoff.
+    Delayed = 3,
+    /// It is being copied to the dead-letter topic.
+    DeadLettering = 4,
+    /// It has failed, and is kept until an operator retries or skips it.
+    Stuck = 5,
+}
+impl QueueMessageState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_MESSAGE_STATE_UNSPECIFIED",
+            Self::Ready => "QUEUE_MESSAGE_STATE_READY",
+            Self::InFlight => "QUEUE_MESSAGE_STATE_IN_FLIGHT",
+            Self::Delayed => "QUEUE_MESSAGE_STATE_DELAYED",
+            Self::DeadLettering => "QUEUE_MESSAGE_STATE_DEAD_LETTERING",
+            Self::Stuck => "QUEUE_MESSAGE_STATE_STUCK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_MESSAGE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_MESSAGE_STATE_READY" => Some(Self::Ready),
+            "QUEUE_MESSAGE_STATE_IN_FLIGHT" => Some(Self::InFlight),
+            "QUEUE_MESSAGE_STATE_DELAYED" => Some(Self::Delayed),
+            "QUEUE_MESSAGE_STATE_DEAD_LETTERING" => Some(Self::DeadLettering),
+            "QUEUE_MESSAGE_STATE_STUCK" => Some(Self::Stuck),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod queue_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Manages queues and delivers their messages. Every method needs feature level 6, and fails with
+    /// NOT_READY below it. Any node accepts a unary call, and forwards it to the partitions' leaders.
+    ///
+    /// A queue is a named view of one topic. Its partition leaders lock each message that they deliver,
+    /// and the worker then settles it. Receiving and settling need `consume` on the queue and on its
+    /// topic; Get, List and ListStuck need `see` on the queue; the other methods need `admin` on it.
+    ///
+    /// Errors: UNKNOWN_QUEUE, QUEUE_EXISTS, QUEUE_TOPIC_DELETED and STALE_RECEIPT are permanent.
+    #[derive(Debug, Clone)]
+    pub struct QueueServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl QueueServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> QueueServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueueServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueueServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a queue and its dead-letter topic, and returns once every partition has stored the
+        /// queue's starting offset. Also needs `consume` on the topic. After a retriable error the queue
+        /// may exist: repeat the request with `if_not_exists`.
+        pub async fn create(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceCreateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceCreateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Create",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Create"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes a queue, the state of each partition, and its workers.
+        pub async fn get(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceGetRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceGetResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Get",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Get"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the queues that the caller may see, in ascending order of name.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes settings. Locks and backoffs that have already begun keep their duration. A new filter
+        /// passes over the waiting messages that do not match it; QueueFilterService.Update keeps them.
+        pub async fn update(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceUpdateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceUpdateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Update",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Update"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue and its state. Its topic and dead-letter topic remain.
+        pub async fn delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceDeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceDeleteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Delete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Delete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Works on the partitions of one queue that this node leads, now or later. A worker opens a
+        /// stream to every node that leads a partition of the topic.
+        ///
+        /// If the stream ends without WorkClose, the worker's locks are kept for 2 s. After that, each
+        /// counts as a failed delivery unless the worker has reconnected and extended it. If the worker
+        /// only stops responding, its locks last until they expire.
+        pub async fn work(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Work",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Work"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Locks and returns messages from any partitions. Without a stream, the locks of a lost caller
+        /// are released only when they expire. From feature level 7, these locks and their extensions are
+        /// stored before the response, and outlast any change of leader.
+        ///
+        /// With the response header `highwater-must-drain: true`, the only message may crash its worker.
+        /// A concurrent worker should finish its other messages first, and then run this one alone.
+        pub async fn receive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceReceiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceReceiveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Receive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Receive"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Settles or extends messages, and returns once the outcomes are committed.
+        pub async fn acknowledge(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceAcknowledgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceAcknowledgeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Acknowledge",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Acknowledge"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists messages that were delivered but are not finished.
+        pub async fn list_stuck(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceListStuckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceListStuckResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/ListStuck",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "ListStuck"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Moves the queue: earlier messages count as acknowledged, and all others are ready. Every
+        /// receipt of those partitions becomes stale.
+        pub async fn seek(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceSeekRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceSeekResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Seek",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Seek"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes messages ready again, with a full set of deliveries.
+        pub async fn retry(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceRetryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceRetryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Retry",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Retry"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges messages that no worker has handled.
+        pub async fn skip(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceSkipRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceSkipResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Skip",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Skip"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns dead letters to this queue, oldest first. Each is returned once. A user's calls to one
+        /// node that follow `has_more` within 30 s cover only the letters that existed at the first.
+        /// DeadLetterService also lists, selects and dismisses letters.
+        pub async fn redrive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceRedriveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceRedriveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Redrive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Redrive"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queue_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueueServiceServer.
+    #[async_trait]
+    pub trait QueueService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a queue and its dead-letter topic, and returns once every partition has stored the
+        /// queue's starting offset. Also needs `consume` on the topic. After a retriable error the queue
+        /// may exist: repeat the request with `if_not_exists`.
+        async fn create(
+            &self,
+            request: tonic::Request<super::QueueServiceCreateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceCreateResponse>,
+            tonic::Status,
+        >;
+        /// Describes a queue, the state of each partition, and its workers.
+        async fn get(
+            &self,
+            request: tonic::Request<super::QueueServiceGetRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceGetResponse>,
+            tonic::Status,
+        >;
+        /// Lists the queues that the caller may see, in ascending order of name.
+        async fn list(
+            &self,
+            request: tonic::Request<super::QueueServiceListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceListResponse>,
+            tonic::Status,
+        >;
+        /// Changes settings. Locks and backoffs that have already begun keep their duration. A new filter
+        /// passes over the waiting messages that do not match it; QueueFilterService.Update keeps them.
+        async fn update(
+            &self,
+            request: tonic::Request<super::QueueServiceUpdateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceUpdateResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a queue and its state. Its topic and dead-letter topic remain.
+        async fn delete(
+            &self,
+            request: tonic::Request<super::QueueServiceDeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceDeleteResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the Work method.
+        type WorkStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WorkResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Works on the partitions of one queue that this node leads, now or later. A worker opens a
+        /// stream to every node that leads a partition of the topic.
+        ///
+        /// If the stream ends without WorkClose, the worker's locks are kept for 2 s. After that, each
+        /// counts as a failed delivery unless the worker has reconnected and extended it. If the worker
+        /// only stops responding, its locks last until they expire.
+        async fn work(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::WorkStream>, tonic::Status>;
+        /// Locks and returns messages from any partitions. Without a stream, the locks of a lost caller
+        /// are released only when they expire. From feature level 7, these locks and their extensions are
+        /// stored before the response, and outlast any change of leader.
+        ///
+        /// With the response header `highwater-must-drain: true`, the only message may crash its worker.
+        /// A concurrent worker should finish its other messages first, and then run this one alone.
+        async fn receive(
+            &self,
+            request: tonic::Request<super::QueueServiceReceiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceReceiveResponse>,
+            tonic::Status,
+        >;
+        /// Settles or extends messages, and returns once the outcomes are committed.
+        async fn acknowledge(
+            &self,
+            request: tonic::Request<super::QueueServiceAcknowledgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceAcknowledgeResponse>,
+            tonic::Status,
+        >;
+        /// Lists messages that were delivered but are not finished.
+        async fn list_stuck(
+            &self,
+            request: tonic::Request<super::QueueServiceListStuckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceListStuckResponse>,
+            tonic::Status,
+        >;
+        /// Moves the queue: earlier messages count as acknowledged, and all others are ready. Every
+        /// receipt of those partitions becomes stale.
+        async fn seek(
+            &self,
+            request: tonic::Request<super::QueueServiceSeekRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceSeekResponse>,
+            tonic::Status,
+        >;
+        /// Makes messages ready again, with a full set of deliveries.
+        async fn retry(
+            &self,
+            request: tonic::Request<super::QueueServiceRetryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceRetryResponse>,
+            tonic::Status,
+        >;
+        /// Acknowledges messages that no worker has handled.
+        async fn skip(
+            &self,
+            request: tonic::Request<super::QueueServiceSkipRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceSkipResponse>,
+            tonic::Status,
+        >;
+        /// Returns dead letters to this queue, oldest first. Each is returned once. A user's calls to one
+        /// node that follow `has_more` within 30 s cover only the letters that existed at the first.
+        /// DeadLetterService also lists, selects and dismisses letters.
+        async fn redrive(
+            &self,
+            request: tonic::Request<super::QueueServiceRedriveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceRedriveResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Manages queues and delivers their messages. Every method needs feature level 6, and fails with
+    /// NOT_READY below it. Any node accepts a unary call, and forwards it to the partitions' leaders.
+    ///
+    /// A queue is a named view of one topic. Its partition leaders lock each message that they deliver,
+    /// and the worker then settles it. Receiving and settling need `consume` on the queue and on its
+    /// topic; Get, List and ListStuck need `see` on the queue; the other methods need `admin` on it.
+    ///
+    /// Errors: UNKNOWN_QUEUE, QUEUE_EXISTS, QUEUE_TOPIC_DELETED and STALE_RECEIPT are permanent.
+    #[derive(Debug)]
+    pub struct QueueServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueueServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueServiceServer<T>
+    where
+        T: QueueService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.QueueService/Create" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceCreateRequest>
+                    for CreateSvc<T> {
+                        type Response = super::QueueServiceCreateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceCreateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::create(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Get" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceGetRequest>
+                    for GetSvc<T> {
+                        type Response = super::QueueServiceGetResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceGetRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::get(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceListRequest>
+                    for ListSvc<T> {
+                        type Response = super::QueueServiceListResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Update" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceUpdateRequest>
+                    for UpdateSvc<T> {
+                        type Response = super::QueueServiceUpdateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceUpdateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::update(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Delete" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceDeleteRequest>
+                    for DeleteSvc<T> {
+                        type Response = super::QueueServiceDeleteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceDeleteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::delete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Work" => {
+                    #[allow(non_camel_case_types)]
+                    struct WorkSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::StreamingService<super::WorkRequest>
+                    for WorkSvc<T> {
+                        type Response = super::WorkResponse;
+                        type ResponseStream = T::WorkStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::work(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WorkSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Receive" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReceiveSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceReceiveRequest>
+                    for ReceiveSvc<T> {
+                        type Response = super::QueueServiceReceiveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceReceiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::receive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReceiveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Acknowledge" => {
+                    #[allow(non_camel_case_types)]
+                    struct AcknowledgeSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceAcknowledgeRequest>
+                    for AcknowledgeSvc<T> {
+                        type Response = super::QueueServiceAcknowledgeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::QueueServiceAcknowledgeRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::acknowledge(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcknowledgeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/ListStuck" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListStuckSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceListStuckRequest>
+                    for ListStuckSvc<T> {
+                        type Response = super::QueueServiceListStuckResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceListStuckRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::list_stuck(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListStuckSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Seek" => {
+                    #[allow(non_camel_case_types)]
+                    struct SeekSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceSeekRequest>
+                    for SeekSvc<T> {
+                        type Response = super::QueueServiceSeekResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceSeekRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::seek(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SeekSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Retry" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetrySvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceRetryRequest>
+                    for RetrySvc<T> {
+                        type Response = super::QueueServiceRetryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceRetryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::retry(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetrySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Skip" => {
+                    #[allow(non_camel_case_types)]
+                    struct SkipSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceSkipRequest>
+                    for SkipSvc<T> {
+                        type Response = super::QueueServiceSkipResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceSkipRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::skip(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SkipSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Redrive" => {
+                    #[allow(non_camel_case_types)]
+                    struct RedriveSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceRedriveRequest>
+                    for RedriveSvc<T> {
+                        type Response = super::QueueServiceRedriveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceRedriveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::redrive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RedriveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueueServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.QueueService";
+    impl<T> tonic::server::NamedService for QueueServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Requests the effect of a change.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -11079,6 +8863,2222 @@ pub mod queue_filter_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.v1.QueueFilterService";
     impl<T> tonic::server::NamedService for QueueFilterServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Requests a new mirror.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateMirrorRequest {
+    /// The source's name under `mirrors.sources`, which is also the mirror's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Topic names, or prefixes followed by `*`; at least one. A leading `!` excludes them, which needs
+    /// feature level 8.
+    #[prost(string, repeated, tag = "2")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Requests other patterns.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterMirrorRequest {
+    /// The mirror's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The new patterns; at least one.
+    #[prost(string, repeated, tag = "2")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Requests all mirrors.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListMirrorsRequest {}
+/// All mirrors.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListMirrorsResponse {
+    /// Sorted by name.
+    #[prost(message, repeated, tag = "1")]
+    pub mirrors: ::prost::alloc::vec::Vec<Mirror>,
+    /// The sources in the responding node's configuration that have no mirror.
+    #[prost(string, repeated, tag = "2")]
+    pub unused_sources: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Requests one mirror.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeMirrorRequest {
+    /// The mirror's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// Requests a promotion.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteMirrorRequest {
+    /// The mirror's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topics to stop. Empty means all, and also ends the discovery of new topics.
+    #[prost(string, repeated, tag = "2")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Requests a failover.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailoverMirrorRequest {
+    /// The mirror's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topics to stop. Empty means all, and also ends the discovery of new topics.
+    #[prost(string, repeated, tag = "2")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Requests the deletion of a mirror.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMirrorRequest {
+    /// The mirror's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// Confirms the deletion.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMirrorResponse {}
+/// Requests the read-only topics.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListReadOnlyTopicsRequest {}
+/// The read-only topics.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListReadOnlyTopicsResponse {
+    /// The mirror's name, by topic name.
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub mirrors: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// A mirror, after the requested change if there was one.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorResponse {
+    /// The mirror, with its partitions.
+    #[prost(message, optional, tag = "1")]
+    pub mirror: ::core::option::Option<Mirror>,
+}
+/// A mirror and its progress.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Mirror {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Topic names, or prefixes followed by `*`.
+    #[prost(string, repeated, tag = "2")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The source's cluster ID; empty until the source has responded.
+    #[prost(string, tag = "3")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    /// Whether matching topics that appear in the source are added.
+    #[prost(bool, tag = "4")]
+    pub is_discovering: bool,
+    /// Whether schemas are copied.
+    #[prost(bool, tag = "5")]
+    pub copies_schemas: bool,
+    /// Everything that the source committed before this Unix time is here. Absent until the first
+    /// round completes.
+    #[prost(int64, optional, tag = "6")]
+    pub recovery_point_ms: ::core::option::Option<i64>,
+    /// The recovery point's age by the cluster's clock.
+    #[prost(uint64, optional, tag = "7")]
+    pub recovery_point_age_ms: ::core::option::Option<u64>,
+    /// The estimated time until the lag is 0; absent if the lag is unknown or not shrinking.
+    #[prost(uint64, optional, tag = "8")]
+    pub remaining_ms: ::core::option::Option<u64>,
+    /// Sorted by name.
+    #[prost(message, repeated, tag = "9")]
+    pub topics: ::prost::alloc::vec::Vec<MirroredTopic>,
+    /// Everything that is not being copied, including each failed topic.
+    #[prost(message, repeated, tag = "10")]
+    pub problems: ::prost::alloc::vec::Vec<MirrorProblem>,
+}
+/// One topic of a mirror.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirroredTopic {
+    /// Its name in both clusters.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its state.
+    #[prost(enumeration = "MirroredTopicState", tag = "2")]
+    pub state: i32,
+    /// The offsets still to copy. Absent if any partition's lag is unknown, or nothing is being copied.
+    #[prost(uint64, optional, tag = "3")]
+    pub lag: ::core::option::Option<u64>,
+    /// The offsets between the log starts and ends here, in the partitions whose leaders responded.
+    #[prost(uint64, tag = "4")]
+    pub copied_offsets: u64,
+    /// The offsets that the source deleted before they were copied.
+    #[prost(uint64, tag = "5")]
+    pub skipped_offsets: u64,
+    /// The offsets that the source has beyond the point where the topic stopped. Absent if that is
+    /// unknown, or the topic has not stopped.
+    #[prost(uint64, optional, tag = "6")]
+    pub unmirrored_offsets: ::core::option::Option<u64>,
+    /// Sorted by index.
+    #[prost(message, repeated, tag = "7")]
+    pub partitions: ::prost::alloc::vec::Vec<MirroredPartition>,
+}
+/// One partition of a mirrored topic.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirroredPartition {
+    /// Its index.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The offset after the last copied one; absent if the leader did not respond.
+    #[prost(int64, optional, tag = "2")]
+    pub end_offset: ::core::option::Option<i64>,
+    /// The source's high watermark; absent if that is unknown.
+    #[prost(int64, optional, tag = "3")]
+    pub source_end_offset: ::core::option::Option<i64>,
+}
+/// Something that a mirror does not copy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorProblem {
+    /// What is affected: `source`, `topic`, `setting`, `group`, `queue` or `schema`.
+    #[prost(string, tag = "1")]
+    pub resource: ::prost::alloc::string::String,
+    /// Its name. For a setting it is the topic's name, and for the source it is empty.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// A description for people, which names the resource: a clause without a full stop.
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+    /// Whether it needs attention. An unsupported setting or a local commit does not.
+    #[prost(bool, tag = "4")]
+    pub is_blocking: bool,
+}
+/// The state of a mirrored topic. Only a stopped topic accepts writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MirroredTopicState {
+    /// A state that this version does not know.
+    Unspecified = 0,
+    /// It is being copied.
+    Mirroring = 1,
+    /// Copying cannot continue; the copy is kept.
+    Failed = 2,
+    /// A promotion or a failover is in progress.
+    Stopping = 3,
+    /// It is an ordinary topic.
+    Stopped = 4,
+}
+impl MirroredTopicState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MIRRORED_TOPIC_STATE_UNSPECIFIED",
+            Self::Mirroring => "MIRRORED_TOPIC_STATE_MIRRORING",
+            Self::Failed => "MIRRORED_TOPIC_STATE_FAILED",
+            Self::Stopping => "MIRRORED_TOPIC_STATE_STOPPING",
+            Self::Stopped => "MIRRORED_TOPIC_STATE_STOPPED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MIRRORED_TOPIC_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MIRRORED_TOPIC_STATE_MIRRORING" => Some(Self::Mirroring),
+            "MIRRORED_TOPIC_STATE_FAILED" => Some(Self::Failed),
+            "MIRRORED_TOPIC_STATE_STOPPING" => Some(Self::Stopping),
+            "MIRRORED_TOPIC_STATE_STOPPED" => Some(Self::Stopped),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod mirror_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Manages mirrors. Any node accepts a request. Changes need `admin` on the cluster and feature
+    /// level 7; `List` and `Describe` need `see` on the cluster.
+    #[derive(Debug, Clone)]
+    pub struct MirrorServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MirrorServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MirrorServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Starts to copy from a source in the nodes' configuration. Fails if a matching topic exists.
+        pub async fn create(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.MirrorService/Create",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Create"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces the patterns. Topics that are already mirrored stay mirrored.
+        pub async fn alter(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.MirrorService/Alter",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Alter"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes all mirrors, without their partitions.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMirrorsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.MirrorService/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.MirrorService", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes one mirror.
+        pub async fn describe(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.MirrorService/Describe",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Describe"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes topics writable once everything has been copied from an idle source. Otherwise it fails
+        /// shortly before the call's deadline, and changes nothing. It can be repeated.
+        pub async fn promote(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.MirrorService/Promote",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Promote"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes topics writable as they are, without contacting the source. It can be repeated.
+        pub async fn failover(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FailoverMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.MirrorService/Failover",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Failover"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a mirror whose topics have all stopped. The topics stay.
+        pub async fn delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.MirrorService/Delete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.MirrorService", "Delete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the topics that a mirror makes read-only, among those that the caller may see.
+        pub async fn list_read_only_topics(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListReadOnlyTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListReadOnlyTopicsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.MirrorService/ListReadOnlyTopics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.MirrorService", "ListReadOnlyTopics"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod mirror_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorServiceServer.
+    #[async_trait]
+    pub trait MirrorService: std::marker::Send + std::marker::Sync + 'static {
+        /// Starts to copy from a source in the nodes' configuration. Fails if a matching topic exists.
+        async fn create(
+            &self,
+            request: tonic::Request<super::CreateMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
+        /// Replaces the patterns. Topics that are already mirrored stay mirrored.
+        async fn alter(
+            &self,
+            request: tonic::Request<super::AlterMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
+        /// Describes all mirrors, without their partitions.
+        async fn list(
+            &self,
+            request: tonic::Request<super::ListMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMirrorsResponse>,
+            tonic::Status,
+        >;
+        /// Describes one mirror.
+        async fn describe(
+            &self,
+            request: tonic::Request<super::DescribeMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
+        /// Makes topics writable once everything has been copied from an idle source. Otherwise it fails
+        /// shortly before the call's deadline, and changes nothing. It can be repeated.
+        async fn promote(
+            &self,
+            request: tonic::Request<super::PromoteMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
+        /// Makes topics writable as they are, without contacting the source. It can be repeated.
+        async fn failover(
+            &self,
+            request: tonic::Request<super::FailoverMirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
+        /// Deletes a mirror whose topics have all stopped. The topics stay.
+        async fn delete(
+            &self,
+            request: tonic::Request<super::DeleteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMirrorResponse>,
+            tonic::Status,
+        >;
+        /// Lists the topics that a mirror makes read-only, among those that the caller may see.
+        async fn list_read_only_topics(
+            &self,
+            request: tonic::Request<super::ListReadOnlyTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListReadOnlyTopicsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Manages mirrors. Any node accepts a request. Changes need `admin` on the cluster and feature
+    /// level 7; `List` and `Describe` need `see` on the cluster.
+    #[derive(Debug)]
+    pub struct MirrorServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorServiceServer<T>
+    where
+        T: MirrorService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.MirrorService/Create" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::CreateMirrorRequest>
+                    for CreateSvc<T> {
+                        type Response = super::MirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::create(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.MirrorService/Alter" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::AlterMirrorRequest>
+                    for AlterSvc<T> {
+                        type Response = super::MirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::alter(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.MirrorService/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::ListMirrorsRequest>
+                    for ListSvc<T> {
+                        type Response = super::ListMirrorsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListMirrorsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.MirrorService/Describe" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::DescribeMirrorRequest>
+                    for DescribeSvc<T> {
+                        type Response = super::MirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::describe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.MirrorService/Promote" => {
+                    #[allow(non_camel_case_types)]
+                    struct PromoteSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::PromoteMirrorRequest>
+                    for PromoteSvc<T> {
+                        type Response = super::MirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PromoteMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::promote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PromoteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.MirrorService/Failover" => {
+                    #[allow(non_camel_case_types)]
+                    struct FailoverSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::FailoverMirrorRequest>
+                    for FailoverSvc<T> {
+                        type Response = super::MirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FailoverMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::failover(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FailoverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.MirrorService/Delete" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::DeleteMirrorRequest>
+                    for DeleteSvc<T> {
+                        type Response = super::DeleteMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::delete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.MirrorService/ListReadOnlyTopics" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListReadOnlyTopicsSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::ListReadOnlyTopicsRequest>
+                    for ListReadOnlyTopicsSvc<T> {
+                        type Response = super::ListReadOnlyTopicsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListReadOnlyTopicsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::list_read_only_topics(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListReadOnlyTopicsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.MirrorService";
+    impl<T> tonic::server::NamedService for MirrorServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Complements QueueCounts.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueOutcomes {
+    /// Those of `acknowledged` that have an event, and were not dead-lettered, dropped or purged.
+    #[prost(uint64, tag = "1")]
+    pub succeeded: u64,
+    /// Purged so far.
+    #[prost(uint64, tag = "2")]
+    pub purged: u64,
+    /// The dead letters that are neither redriven, dismissed nor expired; absent if that is unknown.
+    #[prost(uint64, optional, tag = "3")]
+    pub waiting_letters: ::core::option::Option<u64>,
+    /// The events that do not match the queue's filter. QueueCounts does not include them.
+    #[prost(uint64, tag = "4")]
+    pub filtered: u64,
+    /// Those of `ready` that the leader has not examined yet, and that may not be messages.
+    #[prost(uint64, tag = "5")]
+    pub unexamined: u64,
+}
+/// Requests one queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeQueueRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// One queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeQueueResponse {
+    /// Its definition, partitions and workers.
+    #[prost(message, optional, tag = "1")]
+    pub description: ::core::option::Option<QueueServiceGetResponse>,
+    /// The outcomes in each partition, in order.
+    #[prost(message, repeated, tag = "2")]
+    pub outcomes: ::prost::alloc::vec::Vec<QueueOutcomes>,
+}
+/// Requests a page of queues.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchQueuesRequest {
+    /// Only queues whose name or topic contains this text, ignoring ASCII case.
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    /// The other filters, and the page.
+    #[prost(message, optional, tag = "2")]
+    pub list: ::core::option::Option<QueueServiceListRequest>,
+}
+/// A page of queues.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchQueuesResponse {
+    /// The queues, by name.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<QueueStatus>,
+    /// Whether more queues follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// A queue with the sums over its partitions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueStatus {
+    /// Its definition, state and counts.
+    #[prost(message, optional, tag = "1")]
+    pub summary: ::core::option::Option<QueueSummary>,
+    /// Only with `with_counts`.
+    #[prost(message, optional, tag = "2")]
+    pub outcomes: ::core::option::Option<QueueOutcomes>,
+}
+/// Requests a page of unfinished messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrowseQueueRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Only events that match this filter, such as `key=a json.total>100`; empty for all.
+    #[prost(string, tag = "2")]
+    pub filter: ::prost::alloc::string::String,
+    /// The previous page's `next`.
+    #[prost(message, optional, tag = "3")]
+    pub from: ::core::option::Option<QueueOffset>,
+    /// The size of the page, at most 1,000; 0 means 100.
+    #[prost(uint32, tag = "4")]
+    pub count_max: u32,
+}
+/// A page of unfinished messages. It may be short, or even empty, although more follow.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrowseQueueResponse {
+    /// The messages, by partition and offset.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<BrowsedMessage>,
+    /// Where the next page starts; absent after the last.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<QueueOffset>,
+}
+/// An unfinished message. Its key and value are decoded if they have a schema.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrowsedMessage {
+    /// Its position and state. One that was never delivered is READY.
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<UnfinishedMessage>,
+    /// Its value; absent if it has none.
+    #[prost(message, optional, tag = "2")]
+    pub value: ::core::option::Option<ValuePreview>,
+}
+/// The beginning of a value, as JSON if it has a schema.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ValuePreview {
+    /// At most 1,024 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// Whether the value is longer.
+    #[prost(bool, tag = "2")]
+    pub is_truncated: bool,
+}
+/// Purges a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PurgeQueueRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+    /// If not empty: only these partitions, and only the messages before these offsets.
+    #[prost(btree_map = "uint32, int64", tag = "3")]
+    pub end_offsets: ::prost::alloc::collections::BTreeMap<u32, i64>,
+    /// Counts the messages, and changes nothing.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// The outcome of a purge. Pass the id and the offsets of a `validate_only` response to the actual
+/// request, so that it spares the messages that were published in between.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PurgeQueueResponse {
+    /// The number of purged messages. Like QueueCounts.ready, it includes unexamined offsets.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// The queue's id.
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+    /// The offset before which each partition was purged.
+    #[prost(btree_map = "uint32, int64", tag = "3")]
+    pub end_offsets: ::prost::alloc::collections::BTreeMap<u32, i64>,
+}
+/// Generated client implementations.
+pub mod queue_admin_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Complements QueueService for operators. Any node accepts a call.
+    #[derive(Debug, Clone)]
+    pub struct QueueAdminServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl QueueAdminServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> QueueAdminServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueueAdminServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueueAdminServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Like QueueService.Get, with the outcomes of finished messages. Needs `see` on the queue.
+        pub async fn describe(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueAdminService/Describe",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueAdminService", "Describe"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Like QueueService.List, with those outcomes and a search.
+        pub async fn search(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueAdminService/Search",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueAdminService", "Search"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists unfinished messages without delivering them. Needs `see` on the queue, and `consume` on
+        /// its topic.
+        pub async fn browse(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BrowseQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BrowseQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueAdminService/Browse",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueAdminService", "Browse"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Finishes the ready, delayed and stuck messages. Those in flight or after the start of an open
+        /// transaction remain, as do dead letters and the topic's events. Needs `admin` on the queue, and
+        /// feature level 7. After an error, some partitions may have been purged.
+        pub async fn purge(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueAdminService/Purge",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueAdminService", "Purge"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queue_admin_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueueAdminServiceServer.
+    #[async_trait]
+    pub trait QueueAdminService: std::marker::Send + std::marker::Sync + 'static {
+        /// Like QueueService.Get, with the outcomes of finished messages. Needs `see` on the queue.
+        async fn describe(
+            &self,
+            request: tonic::Request<super::DescribeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQueueResponse>,
+            tonic::Status,
+        >;
+        /// Like QueueService.List, with those outcomes and a search.
+        async fn search(
+            &self,
+            request: tonic::Request<super::SearchQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchQueuesResponse>,
+            tonic::Status,
+        >;
+        /// Lists unfinished messages without delivering them. Needs `see` on the queue, and `consume` on
+        /// its topic.
+        async fn browse(
+            &self,
+            request: tonic::Request<super::BrowseQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BrowseQueueResponse>,
+            tonic::Status,
+        >;
+        /// Finishes the ready, delayed and stuck messages. Those in flight or after the start of an open
+        /// transaction remain, as do dead letters and the topic's events. Needs `admin` on the queue, and
+        /// feature level 7. After an error, some partitions may have been purged.
+        async fn purge(
+            &self,
+            request: tonic::Request<super::PurgeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeQueueResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Complements QueueService for operators. Any node accepts a call.
+    #[derive(Debug)]
+    pub struct QueueAdminServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueueAdminServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueAdminServiceServer<T>
+    where
+        T: QueueAdminService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.QueueAdminService/Describe" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSvc<T: QueueAdminService>(pub Arc<T>);
+                    impl<
+                        T: QueueAdminService,
+                    > tonic::server::UnaryService<super::DescribeQueueRequest>
+                    for DescribeSvc<T> {
+                        type Response = super::DescribeQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueAdminService>::describe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueAdminService/Search" => {
+                    #[allow(non_camel_case_types)]
+                    struct SearchSvc<T: QueueAdminService>(pub Arc<T>);
+                    impl<
+                        T: QueueAdminService,
+                    > tonic::server::UnaryService<super::SearchQueuesRequest>
+                    for SearchSvc<T> {
+                        type Response = super::SearchQueuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchQueuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueAdminService>::search(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SearchSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueAdminService/Browse" => {
+                    #[allow(non_camel_case_types)]
+                    struct BrowseSvc<T: QueueAdminService>(pub Arc<T>);
+                    impl<
+                        T: QueueAdminService,
+                    > tonic::server::UnaryService<super::BrowseQueueRequest>
+                    for BrowseSvc<T> {
+                        type Response = super::BrowseQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BrowseQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueAdminService>::browse(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BrowseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueAdminService/Purge" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeSvc<T: QueueAdminService>(pub Arc<T>);
+                    impl<
+                        T: QueueAdminService,
+                    > tonic::server::UnaryService<super::PurgeQueueRequest>
+                    for PurgeSvc<T> {
+                        type Response = super::PurgeQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PurgeQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueAdminService>::purge(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueueAdminServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.QueueAdminService";
+    impl<T> tonic::server::NamedService for QueueAdminServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Consecutive offsets of a dead-letter topic.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterRange {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The first offset.
+    #[prost(int64, tag = "2")]
+    pub start_offset: i64,
+    /// The offset after the last.
+    #[prost(int64, tag = "3")]
+    pub end_offset: i64,
+}
+/// Selects dead letters and an action.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeadLetterServiceProcessRequest {
+    /// The action.
+    #[prost(enumeration = "DeadLetterAction", tag = "1")]
+    pub action: i32,
+    /// The queue whose letters are meant. Exactly one of this and `topic` must be set.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// The dead-letter topic of consumer groups.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
+    /// With `topic`: leaves out the letters that name another group. Empty for all groups.
+    #[prost(string, tag = "4")]
+    pub group: ::prost::alloc::string::String,
+    /// Only the letters in these ranges, of which there may be 1,000. Empty for all letters.
+    #[prost(message, repeated, tag = "5")]
+    pub ranges: ::prost::alloc::vec::Vec<DeadLetterRange>,
+    /// The most letters to list (up to 1,000), or to redrive or dismiss (up to 10,000), in this step.
+    /// 0 means that limit.
+    #[prost(uint32, tag = "6")]
+    pub count_max: u32,
+    /// When redriving a queue: publishes a letter whose original is gone to the queue's topic. For a
+    /// group: allows copies in a compacted topic, where they replace newer values of their keys.
+    #[prost(bool, tag = "7")]
+    pub republish: bool,
+    /// When redriving `ranges`: includes letters that are not waiting, although their jobs may be done.
+    #[prost(bool, tag = "8")]
+    pub again: bool,
+    /// The cursor of the previous step; empty for the first.
+    #[prost(string, tag = "9")]
+    pub cursor: ::prost::alloc::string::String,
+    /// Only letters that match this filter, such as `key=a timeout`. A step then examines at most
+    /// `count_max` and 1,000 letters.
+    #[prost(string, tag = "10")]
+    pub filter: ::prost::alloc::string::String,
+    /// When listing: also returns the values, and decodes keys that have a schema. A filter implies it.
+    #[prost(bool, tag = "11")]
+    pub with_values: bool,
+}
+/// The outcome of one step.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeadLetterServiceProcessResponse {
+    /// Continues the action; empty if it is complete.
+    #[prost(string, tag = "1")]
+    pub cursor: ::prost::alloc::string::String,
+    /// The listed letters. Those of one original partition are in the order of their failures.
+    #[prost(message, repeated, tag = "2")]
+    pub letters: ::prost::alloc::vec::Vec<DeadLetter>,
+    /// In the first step of a list without `group`: the number of all waiting letters, if it is known.
+    /// It ignores `filter`, and for a topic also `ranges`.
+    #[prost(uint64, optional, tag = "3")]
+    pub waiting: ::core::option::Option<u64>,
+    /// The number of a queue's messages that are ready again.
+    #[prost(uint64, tag = "4")]
+    pub reopened: u64,
+    /// The number of letters that were published to their original topic.
+    #[prost(uint64, tag = "5")]
+    pub republished: u64,
+    /// The number of letters that were dismissed, or closed because their job had been returned before.
+    #[prost(uint64, tag = "6")]
+    pub dismissed: u64,
+    /// The number of a queue's letters that keep waiting, because they need `republish`.
+    #[prost(uint64, tag = "7")]
+    pub missing: u64,
+    /// The number of letters that were closed because they hold no copy of their deleted original.
+    #[prost(uint64, tag = "8")]
+    pub lost: u64,
+    /// The number of a group's letters that keep waiting, because they cannot be published.
+    #[prost(uint64, tag = "9")]
+    pub rejected: u64,
+    /// Why the last of them was rejected.
+    #[prost(string, tag = "10")]
+    pub rejection: ::prost::alloc::string::String,
+    /// The number of letters that were deleted while they were waiting. It is reported until a redrive
+    /// or a dismissal has reported it. For a topic, it counts offsets.
+    #[prost(uint64, tag = "11")]
+    pub expired: u64,
+    /// Where the last letter of a group was published.
+    #[prost(message, optional, tag = "12")]
+    pub last_copy: ::core::option::Option<QueueOffset>,
+}
+/// A waiting letter. The fields from `original_topic` on are empty if it lacks their headers.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetter {
+    /// Its partition in the dead-letter topic.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Its offset there.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    /// The first 256 bytes of its key.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The original's topic.
+    #[prost(string, tag = "4")]
+    pub original_topic: ::prost::alloc::string::String,
+    /// The original's partition and offset.
+    #[prost(message, optional, tag = "5")]
+    pub original: ::core::option::Option<QueueOffset>,
+    /// The queue or consumer group that gave up on it.
+    #[prost(string, tag = "6")]
+    pub group: ::prost::alloc::string::String,
+    /// The number of attempts.
+    #[prost(uint32, tag = "7")]
+    pub attempts: u32,
+    /// The first 1,024 bytes of the reason for its failure.
+    #[prost(string, tag = "8")]
+    pub reason: ::prost::alloc::string::String,
+    /// Its timestamp, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "9")]
+    pub timestamp_ms: i64,
+    /// With `with_values`: its value, if it has one.
+    #[prost(message, optional, tag = "10")]
+    pub value: ::core::option::Option<ValuePreview>,
+}
+/// What to do with dead letters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeadLetterAction {
+    /// Not valid.
+    Unspecified = 0,
+    /// Describes them.
+    List = 1,
+    /// Reopens a queue's original messages, or publishes a group's letters to their original partition.
+    Redrive = 2,
+    /// Ends their wait without delivering them. They stay in their topic.
+    Dismiss = 3,
+}
+impl DeadLetterAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DEAD_LETTER_ACTION_UNSPECIFIED",
+            Self::List => "DEAD_LETTER_ACTION_LIST",
+            Self::Redrive => "DEAD_LETTER_ACTION_REDRIVE",
+            Self::Dismiss => "DEAD_LETTER_ACTION_DISMISS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEAD_LETTER_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "DEAD_LETTER_ACTION_LIST" => Some(Self::List),
+            "DEAD_LETTER_ACTION_REDRIVE" => Some(Self::Redrive),
+            "DEAD_LETTER_ACTION_DISMISS" => Some(Self::Dismiss),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod dead_letter_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Lists, redrives and dismisses the dead letters that are waiting. Any node accepts a call.
+    #[derive(Debug, Clone)]
+    pub struct DeadLetterServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl DeadLetterServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> DeadLetterServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DeadLetterServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DeadLetterServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Performs one step of an action. Repeat the request with the response's cursor until that is
+        /// empty: the steps cover the letters that existed at the first. A step may be repeated after an
+        /// error, unless `again` is set.
+        ///
+        /// Needs `consume` on the dead-letter topic, and `publish` on a topic that gets a copy. For a
+        /// queue, listing needs `see` on it, and the other actions `admin`. For a topic, dismissing needs
+        /// `consume` on the group `TOPIC.returned`, as does redriving anything but single letters.
+        pub async fn process(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeadLetterServiceProcessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLetterServiceProcessResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.DeadLetterService/Process",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.DeadLetterService", "Process"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod dead_letter_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DeadLetterServiceServer.
+    #[async_trait]
+    pub trait DeadLetterService: std::marker::Send + std::marker::Sync + 'static {
+        /// Performs one step of an action. Repeat the request with the response's cursor until that is
+        /// empty: the steps cover the letters that existed at the first. A step may be repeated after an
+        /// error, unless `again` is set.
+        ///
+        /// Needs `consume` on the dead-letter topic, and `publish` on a topic that gets a copy. For a
+        /// queue, listing needs `see` on it, and the other actions `admin`. For a topic, dismissing needs
+        /// `consume` on the group `TOPIC.returned`, as does redriving anything but single letters.
+        async fn process(
+            &self,
+            request: tonic::Request<super::DeadLetterServiceProcessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLetterServiceProcessResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Lists, redrives and dismisses the dead letters that are waiting. Any node accepts a call.
+    #[derive(Debug)]
+    pub struct DeadLetterServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DeadLetterServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DeadLetterServiceServer<T>
+    where
+        T: DeadLetterService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.DeadLetterService/Process" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProcessSvc<T: DeadLetterService>(pub Arc<T>);
+                    impl<
+                        T: DeadLetterService,
+                    > tonic::server::UnaryService<super::DeadLetterServiceProcessRequest>
+                    for ProcessSvc<T> {
+                        type Response = super::DeadLetterServiceProcessResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::DeadLetterServiceProcessRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DeadLetterService>::process(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProcessSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DeadLetterServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.DeadLetterService";
+    impl<T> tonic::server::NamedService for DeadLetterServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

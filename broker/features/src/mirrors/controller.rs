@@ -14,6 +14,7 @@ use super::description::lag;
 use super::discovery::{Discovered, Discovery};
 use super::findings::{Interruption, Kind, TOPIC, blocking_if, prioritize, to_problem};
 use super::inventory::schedule_findings;
+use super::reconfiguration::Reconfigurations;
 use super::round::{Round, Watermark, Watermarks, read_bounds};
 use super::source::{InventoryPart, LogBound, SourceCluster, SourceGroup, SourceResult, Sources};
 use super::stragglers;
@@ -40,6 +41,7 @@ pub struct Controller {
     interval: Duration,
     grace: Duration,
     discovery: Discovery,
+    reconfigurations: Reconfigurations,
     unused_numbers: Range<u64>,
     /// The groups of the latest round.
     groups: BTreeSet<SourceGroup>,
@@ -81,6 +83,7 @@ impl Controller {
             interval,
             grace,
             discovery: Discovery::new(grace),
+            reconfigurations: Reconfigurations::default(),
             unused_numbers: 0..0,
             groups: BTreeSet::new(),
             round: None,
@@ -134,12 +137,17 @@ impl Controller {
         self.stragglers = stragglers::find(&*source, &names).await.unwrap_or_default();
     }
 
-    /// Completes the round if its records have arrived. Returns whether it is still waiting.
+    /// Completes the round if its records have arrived, and copies settings whose topics have been
+    /// compared. Returns whether either is still waiting.
     pub async fn poll(&mut self) -> bool {
         if let Err(error) = self.advance().await {
             self.obstacle = Some(error.to_string());
         }
-        self.round.is_some()
+        if self.reconfigurations.is_any_confirmed(&self.reports) && self.survey().await.is_ok() {
+            // After an error, the next comparison is saved instead.
+            _ = self.save_survey().await;
+        }
+        self.round.is_some() || self.reconfigurations.is_waiting()
     }
 
     /// Returns what the controller knows, with a bounded number of findings.
@@ -253,6 +261,7 @@ impl Controller {
             Err(_) => {
                 self.watermarks.clear();
                 self.stragglers.clear();
+                self.reconfigurations.clear();
                 0
             }
         };
@@ -266,8 +275,16 @@ impl Controller {
         let copies = local.topics_in(MirrorState::Mirroring);
         let starts = read_bounds(&*source, &copies, LogBound::Start).await?;
         let ends = read_bounds(&*source, &topics, LogBound::HighWatermark).await?;
-        let Discovered { verified, mut findings, is_highwater } =
+        let Discovered { verified, mut findings, reconfigurations, is_highwater } =
             self.discovery.run(&*source, &*self.target, self.clock.monotonic(), true).await?;
+        if reconfigurations.is_empty() {
+            self.reconfigurations.clear();
+        } else {
+            let ticket = self.next_number().await?;
+            findings.extend(
+                self.reconfigurations.update(&*self.target, reconfigurations, ticket).await?,
+            );
+        }
         let (mut watermarks, mut partitions) = (Watermarks::new(), BTreeMap::new());
         for topic in topics {
             let Some(original) = verified.get(&topic.view.name) else { continue };

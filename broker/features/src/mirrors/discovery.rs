@@ -1,5 +1,5 @@
-//! Compares the source's topics with their copies: creates, grows and configures them, and fails
-//! those that the source has deleted or re-created.
+//! Compares the source's topics with their copies: creates and grows them, finds their changed
+//! settings, and fails those that the source has deleted, re-created or shrunk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use highwater_proto::v1::MirrorFinding;
 
 use super::findings::{Interruption, Kind, SETTING, TOPIC, blocking_if};
+use super::reconfiguration::{Reconfiguration, settings_not_copied};
 use super::settings::{Translation, difference, remove_compaction, translate};
 use super::source::{SourceCluster, SourceErrorKind, SourceResult, SourceTopic};
 use super::target::{LocalMirror, LocalTopic, MetadataChange, Settings, Target};
@@ -24,6 +25,7 @@ pub(super) struct Discovered {
     /// The source's topics that have a copy, and still have the ID that the copy was made from.
     pub(super) verified: BTreeMap<String, SourceTopic>,
     pub(super) findings: Vec<MirrorFinding>,
+    pub(super) reconfigurations: Vec<Reconfiguration>,
     /// Whether the source has a topic setting that only Highwater has.
     pub(super) is_highwater: bool,
 }
@@ -67,6 +69,13 @@ impl Discovery {
             };
             let is_mirroring = copy.mirrored.state == MirrorState::Mirroring;
             let fate = match topic {
+                Ok(topic)
+                    if is_mirroring
+                        && topic.id == copy.mirrored.source_id
+                        && topic.leaders.len() < copy.view.partitions.len() =>
+                {
+                    "rolled back to fewer partitions"
+                }
                 Ok(topic) if topic.id == copy.mirrored.source_id => {
                     if is_mirroring && reconfigure {
                         to_configure.push(name.clone());
@@ -161,7 +170,7 @@ impl Discovered {
         self.apply(target, change, finding).await
     }
 
-    /// Creates the named topics, or updates their settings.
+    /// Creates the named topics, or records how their settings differ.
     async fn copy_settings(
         &mut self,
         source: &dyn SourceCluster,
@@ -178,11 +187,7 @@ impl Discovered {
             let translation = config.map_err(|error| error.message).and_then(|it| translate(&it));
             let copy = local.topics.get(&name);
             let finding = match copy {
-                Some(_) => Kind::SettingNotCopied.about(
-                    SETTING,
-                    &name,
-                    "does not follow the source's settings",
-                ),
+                Some(_) => settings_not_copied(&name),
                 None => Kind::TopicNotCopied.about(TOPIC, &name, "is not copied"),
             };
             match translation {
@@ -213,10 +218,15 @@ impl Discovered {
         for (name, original, change, finding) in changes {
             if !matches!(current.get(&name), Some(Ok(topic)) if topic.id == original.id) {
                 self.report(finding, "it is changing at the source");
-            } else if self.apply(target, change, finding).await?
-                && !local.topics.contains_key(&name)
-            {
-                self.verified.insert(name, original);
+                continue;
+            }
+            match change {
+                SettingsChange::Update(update) => self.reconfigurations.push(update),
+                SettingsChange::Create(creation) => {
+                    if self.apply(target, creation, finding).await? {
+                        self.verified.insert(name, original);
+                    }
+                }
             }
         }
         Ok(())
@@ -295,30 +305,28 @@ fn omitted_internal_topics(local: &LocalMirror, topics: &SourceTopics) -> Option
     (local.mirror.is_discovering && !names.is_empty()).then(|| Kind::Note.general(text))
 }
 
+enum SettingsChange {
+    Create(MetadataChange),
+    Update(Reconfiguration),
+}
+
 fn settings_change(
     name: &str,
     copy: Option<&LocalTopic>,
     original: &SourceTopic,
     settings: Settings,
-) -> Option<MetadataChange> {
+) -> Option<SettingsChange> {
     let Some(copy) = copy else {
         let (name, partitions) = (name.to_owned(), partition_count(original));
-        return Some(MetadataChange::CreateTopic {
-            name,
-            source_id: original.id,
-            partitions,
-            settings,
-        });
+        let source_id = original.id;
+        let creation = MetadataChange::CreateTopic { name, source_id, partitions, settings };
+        return Some(SettingsChange::Create(creation));
     };
     debug_assert_eq!(copy.mirrored.state, MirrorState::Mirroring, "the copy follows the source");
     debug_assert_eq!(copy.mirrored.source_id, original.id, "the settings are another topic's");
     let (set, unset) = difference(&copy.view.config, settings);
     let differs = !set.is_empty() || !unset.is_empty();
-    differs.then(|| MetadataChange::ConfigureTopic {
-        topic: Arc::clone(&copy.mirrored),
-        set,
-        unset,
-    })
+    differs.then(|| SettingsChange::Update(Reconfiguration { topic: copy.clone(), set, unset }))
 }
 
 fn partition_count(topic: &SourceTopic) -> u32 {

@@ -23,6 +23,7 @@ mod discovery;
 mod findings;
 mod inventory;
 mod promotion;
+mod reconfiguration;
 mod round;
 mod settings;
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::internal::mirror_partition_call::Change;
 use highwater_proto::internal::{
-    MirrorPartitionCall, MirrorPartitionReport, MirroredOffset, MirroredOffsets, QueueLetters,
+    MirrorPartitionCall, MirrorPartitionReport, MirroredOffset, MirroredOffsets, SourceInventory,
 };
 use highwater_proto::v1::MirrorFinding;
 
@@ -49,8 +49,8 @@ pub(super) struct Round {
     offsets: Vec<(String, Vec<MirroredOffset>)>,
     /// By share group and topic, and then by partition.
     floors: BTreeMap<(String, String), BTreeMap<u32, u64>>,
-    /// The queues' dead letters; `None` if the source does not report them.
-    letters: Option<Vec<QueueLetters>>,
+    /// The queues' filters and dead letters; `None` if the source does not report them.
+    inventory: Option<SourceInventory>,
     /// The source's native queues that do not exist here, with their topics.
     undeclared: BTreeSet<(String, String)>,
     /// The groups that have positions in these topics, or whose coordinators did not respond.
@@ -118,7 +118,7 @@ impl Round {
             log_starts,
             offsets: Vec::new(),
             floors: BTreeMap::new(),
-            letters: None,
+            inventory: None,
             undeclared: BTreeSet::new(),
             groups: BTreeSet::new(),
             unread: Vec::new(),
@@ -187,7 +187,7 @@ impl Round {
             return Ok(());
         }
         // In the other order, a job that is redriven in between would be both finished and closed.
-        self.letters = source.inventory(InventoryPart::Letters).await?.map(|it| it.letters);
+        self.inventory = source.inventory(InventoryPart::Queues).await?;
         let results = match source.share_offsets(&names).await {
             Err(error) if error.kind == SourceErrorKind::Unsupported => {
                 vec![Err(error); names.len()]
@@ -318,6 +318,7 @@ impl Round {
         let mut findings = self.unread.clone();
         self.apply_offsets(target, &mut findings).await?;
         self.apply_floors(target, &mut findings).await?;
+        self.apply_filters(target, &mut findings).await?;
         // After the floors, for the reason for which they were read first.
         self.apply_letters(target, &mut findings).await?;
         let mut trims = Vec::new();
@@ -426,6 +427,29 @@ impl Round {
         Ok(())
     }
 
+    /// Filters are part of a queue's position: under other ones, it would pass over waiting jobs.
+    async fn apply_filters(
+        &self,
+        target: &dyn Target,
+        findings: &mut Vec<MirrorFinding>,
+    ) -> Result<(), Interruption> {
+        let (mut queues, mut calls) = (Vec::new(), Vec::new());
+        for filters in self.inventory.iter().flat_map(|inventory| &inventory.filters) {
+            if self.floors.contains_key(&(filters.group.clone(), filters.topic.clone())) {
+                queues.push((&filters.group, &filters.topic));
+                calls.push(target.store_filters(&self.topics[&filters.topic].view, filters));
+            }
+        }
+        for ((queue, topic), result) in queues.into_iter().zip(concurrently(calls).await) {
+            if let Err(predicate) = check_stored(result)? {
+                let predicate = format!("has a filter that {predicate}");
+                let kind = Kind::PositionNotCopied;
+                findings.push(kind.about_reader(QUEUE, queue, [topic], predicate));
+            }
+        }
+        Ok(())
+    }
+
     async fn apply_letters(
         &self,
         target: &dyn Target,
@@ -442,8 +466,8 @@ impl Round {
                 .map(|(queue, topic)| (queue.as_str(), topic.as_str()))
                 .collect(),
         };
-        let letters = match &self.letters {
-            Some(letters) => plan.follow(letters, findings),
+        let letters = match &self.inventory {
+            Some(inventory) => plan.follow(&inventory.letters, findings),
             None => plan.assume_all_waiting(findings),
         };
         if !letters.is_empty() {

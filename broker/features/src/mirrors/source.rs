@@ -167,7 +167,8 @@ pub struct SourceSetting {
 /// What to read of a [`SourceInventory`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InventoryPart {
-    Letters,
+    /// The queues' filters and dead letters.
+    Queues,
     Schedules,
 }
 

@@ -12,6 +12,7 @@ use futures::{FutureExt, StreamExt};
 use highwater_proto::internal::mirror_partition_call::Change;
 use highwater_proto::internal::{
     MirrorPartitionCall, MirrorPartitionReport, MirrorSurvey, MirroredLetters, MirroredOffsets,
+    QueueFilters,
 };
 use highwater_proto::v1::MirrorProblem;
 
@@ -193,6 +194,13 @@ pub trait Target: Send + Sync {
         group: &'a str,
         topic: &'a TopicView,
         floors: &'a BTreeMap<u32, u64>,
+    ) -> BoxFuture<'a, TargetResult<()>>;
+
+    /// Gives a queue of `topic` the filter and the kept filters that it has at the source.
+    fn store_filters<'a>(
+        &'a self,
+        topic: &'a TopicView,
+        filters: &'a QueueFilters,
     ) -> BoxFuture<'a, TargetResult<()>>;
 
     /// Sets which dead letters of queues are waiting.

@@ -119,13 +119,13 @@ impl<'a> Check<'a> {
             findings.extend(self.silent_leader(topic));
             findings.extend(self.missing_end(topic));
             findings.extend(self.skipped(topic));
+            findings.extend(self.read_only_letter_topic(topic));
             if topic.mirrored.state == MirrorState::Mirroring {
                 findings.extend(self.uncovered(topic, covered.as_ref()));
                 findings.extend(self.interruption(topic).filter(|_| !is_interrupted));
             }
             if !topic.is_switched() {
                 findings.extend(self.missing_start(topic));
-                findings.extend(self.unselected_letter_topic(topic));
                 findings.extend(retention::pending(self.evidence, topic));
                 findings
                     .extend(activity::finding(self.evidence, topic).filter(|_| self.is_current));
@@ -367,13 +367,14 @@ impl<'a> Check<'a> {
         (count > 0).then(|| with_count(finding, Some(count)))
     }
 
-    fn unselected_letter_topic(&self, topic: &LocalTopic) -> Option<MirrorFinding> {
+    fn read_only_letter_topic(&self, topic: &LocalTopic) -> Option<MirrorFinding> {
         let topics = &self.evidence.local.topics;
         let name = topic.letter_topics.values().find(|name| {
-            !self.selects(name) && topics.get(*name).is_some_and(|it| !it.is_switched())
+            (topic.is_switched() || !self.selects(name))
+                && topics.get(*name).is_some_and(|it| !it.is_switched())
         })?;
         let predicate = format!(
-            "keeps its dead letters in '{name}', which stays read-only; select that topic too"
+            "keeps its dead letters in '{name}', which stays read-only, so failed jobs are stuck; switch that topic too"
         );
         Some(Kind::Note.about(TOPIC, &topic.view.name, predicate))
     }

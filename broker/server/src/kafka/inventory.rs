@@ -1,4 +1,4 @@
-//! Reports a cluster's dead letters and pending schedules to the mirrors that copy it (ADR 105).
+//! Reports the state of a cluster's queues and schedules to the mirrors that copy it (ADR 105).
 //!
 //! A mirror has only a Kafka connection. It sends ListGroups with a state that Kafka does not have,
 //! and receives one entry whose tagged field holds a `SourceInventory`.
@@ -15,13 +15,13 @@ pub(super) const INVENTORY_TAG: u32 = 10_000;
 /// Returns the state with which a mirror requests `part`.
 pub(super) fn state_of(part: InventoryPart) -> &'static str {
     match part {
-        InventoryPart::Letters => "HighwaterLetters",
+        InventoryPart::Queues => "HighwaterQueueState",
         InventoryPart::Schedules => "HighwaterSchedules",
     }
 }
 
 pub(super) fn requested_part(states: &[String]) -> Option<InventoryPart> {
-    let parts = [InventoryPart::Letters, InventoryPart::Schedules];
+    let parts = [InventoryPart::Queues, InventoryPart::Schedules];
     parts.into_iter().find(|part| states == [state_of(*part)])
 }
 

@@ -1,5 +1,6 @@
 //! Mirrors between two clusters: rounds, promotion, failover and failing back.
 
+use std::process::Command;
 use std::time::Duration;
 
 use highwater_broker::Broker;
@@ -341,6 +342,49 @@ async fn producer_that_pauses_for_longer_than_the_promotion_is_reported() {
     .await;
     until("the promotion", || async { standby.promote_within(2, &[]).await.is_ok() }).await;
     standby.wait_for_problem("received events about every 4m").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn source_that_returns_to_a_snapshot_does_not_give_the_copy_its_old_settings() {
+    let [dir, snapshot] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let address = free_address();
+    let start_source = async |dir| {
+        let mut config = quick_config(dir);
+        config.kafka.listen = Some(address.clone());
+        let broker = Broker::start(config).await.unwrap();
+        soon("readiness", broker.wait_ready()).await;
+        (Site::of(&broker).await, broker)
+    };
+    let set_policy = async |site: &Site, policy: &str| {
+        let setting = ("cleanup.policy".to_owned(), policy.to_owned());
+        site.admin.update_topic(TOPIC, [setting], []).await.unwrap();
+    };
+    let (source, broker) = start_source(&dir).await;
+    source.clients.create_topic(TOPIC, 1).await;
+    source.clients.create_topic("shop.grown", 1).await;
+    set_policy(&source, "compact").await;
+    broker.stop().await;
+    let mut copy = Command::new("cp");
+    assert!(
+        copy.arg("-a").arg(dir.path().join(".")).arg(snapshot.path()).status().unwrap().success()
+    );
+
+    let (source, broker) = start_source(&dir).await;
+    set_policy(&source, "delete").await;
+    source.clients.publish(TOPIC, 0, &["a", "b"]).await;
+    source.clients.grow_topic("shop.grown", 2).await;
+    let standby_broker = start_at(&free_address(), &address).await;
+    let standby = Site::of(&standby_broker.broker).await;
+    standby.start_mirror().await;
+    let settings =
+        || standby_broker.broker.node().shared_view().topics.get(TOPIC).unwrap().config.clone();
+    let before = settings();
+    broker.stop().await;
+
+    let _rolled_back = start_source(&snapshot).await;
+    standby.wait_for(|it| it.topics.iter().all(|topic| topic.state == "failed")).await;
+    assert_eq!(settings(), before);
+    assert_eq!(standby.values(TOPIC, 0).await, ["a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use futures::future::{Either, select};
 use highwater_proto::internal::mirror_partition_call::Change;
 use highwater_proto::internal::{
-    MirrorPartitionCall, MirrorPartitionReport, MirroredLetters, MirroredOffsets,
+    MirrorPartitionCall, MirrorPartitionReport, MirroredLetters, MirroredOffsets, QueueFilters,
 };
 use highwater_proto::v1::MirrorProblem;
 use rand::Rng;
@@ -292,6 +292,14 @@ impl Target for Handle {
             self.lock().check_within_copy(topic.partitions[0].group, floors[&0]);
             Ok(())
         })
+    }
+
+    fn store_filters<'a>(
+        &'a self,
+        _topic: &'a TopicView,
+        _filters: &'a QueueFilters,
+    ) -> BoxFuture<'a, TargetResult<()>> {
+        Box::pin(async move { unreachable!("this source has no filters") })
     }
 
     fn store_letters(&self, _letters: Vec<MirroredLetters>) -> BoxFuture<'_, TargetResult<()>> {

@@ -22,7 +22,7 @@ pub(super) async fn read(
     let found = brokers.call_any(&requests::list_groups(Some(state_of(part))), response).await?;
     let Some(encoded) = item("list groups", Some(found))? else { return Ok(None) };
     if encoded.len() > INVENTORY_BYTES_MAX {
-        let why = format!("its dead letters' state exceeds {} MiB", INVENTORY_BYTES_MAX >> 20);
+        let why = format!("its queues' state exceeds {} MiB", INVENTORY_BYTES_MAX >> 20);
         return Err(failures::invalid("the source", why));
     }
     let malformed = |_| failures::invalid("the source", "its inventory is malformed");

@@ -1,5 +1,5 @@
-//! Reports this cluster's dead letters and pending schedules to the mirrors that copy it, and makes
-//! a copy's queues follow the dead letters of its source.
+//! Reports this cluster's queue filters, dead letters and pending schedules to the mirrors that copy
+//! it, and makes a copy's queues follow those of its source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use highwater_proto::internal::call_mirror_request::Request;
+use highwater_proto::internal::update_queue::Kept;
 use highwater_proto::internal::{
-    MirroredLetterList, MirroredLetters, QueueLetters, SourceInventory,
+    KeptFilterList, MirroredLetterList, MirroredLetters, QueueFilters, QueueLetters,
+    SourceInventory,
 };
 use highwater_proto::schedule::PAGE_MAX;
 use highwater_proto::v1::{self, ScheduleState};
@@ -18,8 +20,11 @@ use super::routing::{REQUEST_PARTITIONS_MAX, call_for};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::forwarding::{REQUEST_TIMEOUT, within};
-use crate::cluster::{MIRROR_RECORDS_LEVEL, MirrorState, QueueView, group_by_node};
-use crate::error::BrokerError;
+use crate::cluster::{
+    KEPT_FILTERS_LEVEL, MIRROR_RECORDS_LEVEL, MirrorState, QueueSettings, QueueView, SharedView,
+    TopicView, group_by_node,
+};
+use crate::error::{BrokerError, check_feature_level};
 use crate::mirrors::source::InventoryPart;
 use crate::mirrors::target::concurrently;
 use crate::service::CallError;
@@ -34,6 +39,34 @@ fn group_of(queue: &QueueView) -> &str {
     queue.share_group().unwrap_or(&queue.name)
 }
 
+fn has_letters(queue: &QueueView) -> bool {
+    !queue.settings.dead_letter_topic.is_empty()
+}
+
+fn filters_of(queue: &QueueView) -> QueueFilters {
+    QueueFilters {
+        group: group_of(queue).to_owned(),
+        topic: queue.topic.clone(),
+        filter: queue.overrides.get(QueueSettings::FILTER).cloned().unwrap_or_default(),
+        kept: queue.kept_filters.to_wire(),
+    }
+}
+
+fn topic_changed() -> BrokerError {
+    BrokerError::NotReady { why: "the topic or its queue has changed".into() }
+}
+
+/// Returns the queue through which `group` reads `topic`, unless the topic has stopped.
+fn mirrored_queue(
+    view: &SharedView,
+    group: &str,
+    topic: &TopicView,
+) -> Result<Arc<QueueView>, BrokerError> {
+    let mirrored = view.mirrors.topic(&topic.name);
+    mirrored.filter(|it| it.state == MirrorState::Mirroring).ok_or_else(topic_changed)?;
+    find_queue(view, group, topic).ok_or_else(topic_changed)
+}
+
 impl MirrorService {
     /// Returns what `principal` may see of `part`, or `None` while some nodes cannot report it.
     pub(crate) async fn inventory(
@@ -46,9 +79,16 @@ impl MirrorService {
             return Ok(None);
         }
         Ok(Some(match part {
-            InventoryPart::Letters => {
-                let letters = self.gather_letters(principal).await;
-                SourceInventory { letters, ..SourceInventory::default() }
+            InventoryPart::Queues => {
+                // A node that lags would report a filter from before the recovery point.
+                within(NODE_WAIT_MAX, self.node.confirm_metadata()).await?;
+                let mut queues = self.readable_queues();
+                queues.retain(|(queue, _)| self.may_see_position(principal, queue));
+                SourceInventory {
+                    filters: queues.iter().map(|(queue, _)| filters_of(queue)).collect(),
+                    letters: self.gather_letters(&queues).await,
+                    ..SourceInventory::default()
+                }
             }
             InventoryPart::Schedules => self.count_schedules(principal).await,
         }))
@@ -76,8 +116,14 @@ impl MirrorService {
         inventory
     }
 
-    /// Returns an entry for every partition of the queues whose positions `principal` may read.
-    async fn gather_letters(&self, principal: &Principal) -> Vec<QueueLetters> {
+    fn may_see_position(&self, principal: &Principal, queue: &QueueView) -> bool {
+        self.authorizer.may_see(principal, Resource::Group(group_of(queue)))
+            && self.authorizer.may_see(principal, Resource::Topic(&queue.topic))
+            && !self.authorizer.has_queue_deny_rule(principal, Operation::DESCRIBE, &queue.name)
+    }
+
+    /// Returns an entry for every partition of those `queues` that have a dead-letter topic.
+    async fn gather_letters(&self, queues: &[(Arc<QueueView>, usize)]) -> Vec<QueueLetters> {
         let view = self.node.shared_view();
         let mut calls = Vec::new();
         for node in view.nodes.keys().copied().filter(|node| self.node.is_alive(*node)) {
@@ -91,15 +137,9 @@ impl MirrorService {
             reported.insert(key, letters);
         }
         let mut all = Vec::new();
-        for (queue, partitions) in self.queues_with_letters() {
-            let (group, topic) = (group_of(&queue).to_owned(), &queue.topic);
-            if !self.authorizer.may_see(principal, Resource::Group(&group))
-                || !self.authorizer.may_see(principal, Resource::Topic(topic))
-                || self.authorizer.has_queue_deny_rule(principal, Operation::DESCRIBE, &queue.name)
-            {
-                continue;
-            }
-            for partition in (0..).take(partitions) {
+        for (queue, partitions) in queues.iter().filter(|(queue, _)| has_letters(queue)) {
+            let (group, topic) = (group_of(queue).to_owned(), &queue.topic);
+            for partition in (0..).take(*partitions) {
                 let letters = reported.remove(&(group.clone(), topic.clone(), partition));
                 all.push(letters.unwrap_or_else(|| QueueLetters {
                     group: group.clone(),
@@ -112,15 +152,14 @@ impl MirrorService {
         all
     }
 
-    /// Returns the queues that have a dead-letter topic, with their numbers of partitions.
-    fn queues_with_letters(&self) -> Vec<(Arc<QueueView>, usize)> {
+    /// Returns the queues whose positions a mirror can read, with their numbers of partitions.
+    fn readable_queues(&self) -> Vec<(Arc<QueueView>, usize)> {
         let view = self.node.shared_view();
         let queues = view.queues.values().filter_map(|queue| {
             let topic = view.topic_of(queue)?;
             // A native queue hides the own queue of a share group with its name.
             let is_visible = find_queue(&view, group_of(queue), topic)?.id == queue.id;
-            (is_visible && !queue.settings.dead_letter_topic.is_empty())
-                .then(|| (Arc::clone(queue), topic.partitions.len()))
+            is_visible.then(|| (Arc::clone(queue), topic.partitions.len()))
         });
         queues.collect()
     }
@@ -128,7 +167,9 @@ impl MirrorService {
     /// Reports the letters of the queues' partitions that this node leads.
     pub(super) async fn read_letters_here(&self) -> Vec<QueueLetters> {
         let mut reads = Vec::new();
-        for (queue, partitions) in self.queues_with_letters() {
+        for (queue, partitions) in
+            self.readable_queues().into_iter().filter(|(it, _)| has_letters(it))
+        {
             for index in (0..).take(partitions) {
                 let Ok(partition) = self.queues.partition(&queue, index) else { continue };
                 let (group, topic) = (group_of(&queue).to_owned(), queue.topic.clone());
@@ -141,6 +182,36 @@ impl MirrorService {
             }
         }
         concurrently(reads).await.into_iter().flatten().collect()
+    }
+
+    /// Changes the filter and the kept filters in one command, if they differ from the source's.
+    pub(super) async fn store_filters(
+        &self,
+        topic: &TopicView,
+        source: &QueueFilters,
+    ) -> Result<(), BrokerError> {
+        let view = self.node.shared_view();
+        let queue = mirrored_queue(&view, &source.group, topic)?;
+        if filters_of(&queue) == *source {
+            return Ok(());
+        }
+        if !source.kept.is_empty() {
+            check_feature_level(
+                "keeping waiting messages",
+                KEPT_FILTERS_LEVEL,
+                view.feature_level,
+            )?;
+        }
+        let kept = Kept::Replace(KeptFilterList { filters: source.kept.clone() });
+        let kept = (view.feature_level >= KEPT_FILTERS_LEVEL).then_some(kept);
+        let key = QueueSettings::FILTER.to_owned();
+        let (set, unset) = match source.filter.as_str() {
+            "" => (BTreeMap::new(), vec![key]),
+            filter => (BTreeMap::from([(key, filter.to_owned())]), Vec::new()),
+        };
+        self.node.update_queue(&queue, set, unset, None, kept).await?;
+        tracing::info!(queue = queue.name, filter = source.filter, "copied a queue's filter");
+        Ok(())
     }
 
     /// Sends a round's letters to the leaders of their queues' partitions.
@@ -167,12 +238,8 @@ impl MirrorService {
     ) -> Result<(), BrokerError> {
         let (view, mut writes) = (self.node.shared_view(), Vec::new());
         for MirroredLetters { group, raft_group, letter_group, closed } in letters {
-            let changed =
-                || BrokerError::NotReady { why: "the topic or its queue has changed".into() };
-            let (topic, index, _) = view.topics.locate(raft_group).ok_or_else(changed)?;
-            let mirrored = view.mirrors.topic(&topic.name);
-            mirrored.filter(|it| it.state == MirrorState::Mirroring).ok_or_else(changed)?;
-            let queue = find_queue(&view, &group, topic).ok_or_else(changed)?;
+            let (topic, index, _) = view.topics.locate(raft_group).ok_or_else(topic_changed)?;
+            let queue = mirrored_queue(&view, &group, topic)?;
             let partition = self.queues.partition(&queue, index)?;
             writes
                 .push(async move { partition.follow_letters(letter_group, closed).await }.boxed());

@@ -33,20 +33,35 @@ pub(super) fn selection(patterns: Vec<String>) -> Result<Option<TopicPatterns>, 
     (!patterns.is_empty()).then(|| TopicPatterns::new(patterns)).transpose()
 }
 
-/// Fails if a pattern selects nothing.
-pub(super) fn check_selection(
-    local: &LocalMirror,
+/// Fails if a pattern selects nothing. If one selects only topics that have no copy, returns the
+/// finding that explains why.
+pub(super) fn check_selection<'a>(
+    local: &'a LocalMirror,
     patterns: Option<&TopicPatterns>,
-) -> Result<(), BrokerError> {
+) -> Result<Option<&'a v1::MirrorFinding>, BrokerError> {
+    let mut uncopied = None;
     // After a typing error, an operator would move clients to a topic that is still read-only.
     for pattern in patterns.into_iter().flat_map(TopicPatterns::inclusions) {
         let matcher = TopicPatterns::new(vec![pattern.clone()])?;
-        if !local.topics.keys().any(|name| matcher.matches(name)) {
+        if local.topics.keys().any(|name| matcher.matches(name)) {
+            continue;
+        }
+        let mut findings = local.mirror.survey.iter().flat_map(|survey| &survey.findings);
+        let Some(finding) = findings.find(|it| it.topics.iter().any(|name| matcher.matches(name)))
+        else {
             let why = format!("'{pattern}' matches no topic of mirror '{}'", local.mirror.name);
             return Err(invalid("patterns", why));
-        }
+        };
+        uncopied.get_or_insert(finding);
     }
-    Ok(())
+    Ok(uncopied)
+}
+
+/// Fails if a pattern selects no topic that a switch could make writable.
+fn check_copied(local: &LocalMirror, patterns: Option<&TopicPatterns>) -> Result<(), BrokerError> {
+    check_selection(local, patterns)?.map_or(Ok(()), |finding| {
+        Err(invalid("patterns", format!("{}; leave it out to switch the others", finding.text)))
+    })
 }
 
 /// Whether a switch would change anything.
@@ -69,7 +84,7 @@ impl MirrorService {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let selected = selection(patterns.clone())?;
         let local = self.find_latest(name).await?;
-        check_selection(&local, selected.as_ref())?;
+        check_copied(&local, selected.as_ref())?;
         if !is_undecided(&local, selected.as_ref()) {
             let repeated = self.promote_again(&local.mirror, selected.as_ref(), finish_by);
             return Ok(repeated.boxed().await?);
@@ -119,7 +134,7 @@ impl MirrorService {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let selected = selection(patterns)?;
         let local = self.find_latest(name).await?;
-        check_selection(&local, selected.as_ref())?;
+        check_copied(&local, selected.as_ref())?;
         if !is_undecided(&local, selected.as_ref()) {
             return Ok(self.await_writable(&local.mirror, finish_by).boxed().await?);
         }

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use highwater_proto::internal::call_mirror_request::Request;
 use highwater_proto::internal::mirror_partition_call::Change;
 use highwater_proto::internal::{
-    MirrorPartitionCall, MirroredFloor, MirroredLetters, MirroredOffsets,
+    MirrorPartitionCall, MirroredFloor, MirroredLetters, MirroredOffsets, QueueFilters,
 };
 use highwater_proto::v1::{self, position};
 
@@ -131,6 +131,16 @@ impl Target for ClusterTarget {
             }
             Ok(())
         })
+    }
+
+    fn store_filters<'a>(
+        &'a self,
+        topic: &'a TopicView,
+        filters: &'a QueueFilters,
+    ) -> BoxFuture<'a, TargetResult<()>> {
+        Box::pin(
+            async move { self.service.store_filters(topic, filters).await.map_err(target_error) },
+        )
     }
 
     fn store_letters(&self, letters: Vec<MirroredLetters>) -> BoxFuture<'_, TargetResult<()>> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use clap::builder::BoolishValueParser;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 
 use super::{OutputArgs, parse_pair, path_parser};
@@ -119,7 +120,7 @@ pub(crate) struct CreateBackup {
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     pub(crate) transaction_wait: Duration,
     /// Exit with 4, after saving the run, if permissions may have hidden anything from it.
-    #[arg(long, env = "HIGHWATER_BACKUP_REQUIRE_FULL")]
+    #[arg(long, env = "HIGHWATER_BACKUP_REQUIRE_FULL", value_parser = BoolishValueParser::new())]
     pub(crate) require_full: bool,
     /// Write the outcome to this file, for the textfile collector of Prometheus' node exporter.
     #[arg(long, value_name = "FILE", value_parser = path_parser())]

@@ -50,7 +50,7 @@ impl Bucket {
             stored = read_index(&remote).await?;
         }
         let (text, etag) = stored.unzip();
-        let index = match text.map(|text| manifest::decode_index(&text)) {
+        let mut index = match text.map(|text| manifest::decode_index(&text)) {
             None => Err(remote.damage(INDEX, "the file is missing")),
             Some(Err(DecodeError::Corrupt(problem))) => Err(remote.damage(INDEX, problem)),
             Some(Err(DecodeError::NewerFormat(format))) => {
@@ -65,6 +65,15 @@ impl Bucket {
             Some(Ok(index)) => Ok(index),
         };
         let mut objects = remote.store.list(RUNS).await?;
+        // A manifest follows its commit. So a later one means that another command has just
+        // committed, or that an old copy of the index was put back.
+        let newest = objects.iter().filter_map(|object| run_number(&object.key)).max().unwrap_or(0);
+        if index.as_ref().is_ok_and(|index| index.last_run < newest)
+            && read_index(&remote).await?.map(|(_, current)| current) == etag
+        {
+            index =
+                Err(remote.damage(INDEX, format!("it is an old copy, from before run {newest}")));
+        }
         if access != Access::Read || index.is_err() {
             objects.extend(remote.store.list(TOPICS).await?);
         }

@@ -1,7 +1,7 @@
 //! Whether a run has everything of its cluster, and whether it makes an earlier run unnecessary
 //! (ADR 104).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -82,12 +82,17 @@ pub(crate) struct Coverage {
     /// The name or ID of everything in the run that permissions could have hidden, except schemas.
     contents: BTreeSet<(Hidden, String)>,
     schema_versions: usize,
+    /// The end offsets, by topic ID and partition.
+    ends: BTreeMap<(String, usize), i64>,
 }
 
 impl Coverage {
     pub(crate) fn of(run: &Run) -> Self {
-        let mut contents = BTreeSet::new();
+        let (mut contents, mut ends) = (BTreeSet::new(), BTreeMap::new());
         for topic in run.topics.values() {
+            for (number, partition) in topic.partitions.iter().enumerate() {
+                ends.insert((topic.id.clone(), number), partition.next_offset);
+            }
             contents.insert((Hidden::Topics, topic.id.clone()));
             if !topic.config.is_empty() {
                 contents.insert((Hidden::TopicSettings, topic.id.clone()));
@@ -103,6 +108,7 @@ impl Coverage {
             hidden: run.hidden.clone(),
             contents,
             schema_versions: run.schemas.as_ref().map_or(0, |schemas| schemas.versions),
+            ends,
         }
     }
 
@@ -117,6 +123,11 @@ impl Coverage {
     /// Whether both runs are from the same cluster, and select the same topics.
     pub(crate) fn is_same_series(&self, other: &Self) -> bool {
         self.selection == other.selection && self.is_same_cluster(other)
+    }
+
+    /// Whether a partition has shrunk since `earlier`, as after a recovery or a return to a snapshot.
+    pub(crate) fn is_rolled_back_from(&self, earlier: &Self) -> bool {
+        earlier.ends.iter().any(|(key, end)| self.ends.get(key).is_some_and(|ours| ours < end))
     }
 
     /// Whether this run, if its files are intact, makes `earlier` unnecessary: it lacks only what the
@@ -134,13 +145,17 @@ impl Coverage {
                     && self.schema_versions >= earlier.schema_versions
             }
         };
-        self.is_same_series(earlier) && (self.is_complete || !earlier.is_complete) && sees_as_much
+        self.is_same_series(earlier)
+            && (self.is_complete || !earlier.is_complete)
+            && sees_as_much
+            && !self.is_rolled_back_from(earlier)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backup::manifest::PartitionCopy;
 
     fn run(hidden: Option<&[Hidden]>, groups: &[&str]) -> Run {
         Run {
@@ -168,6 +183,23 @@ mod tests {
         ] {
             assert!(!supersedes(&later, &full), "{later:?}");
         }
+    }
+
+    #[test]
+    fn run_does_not_supersede_one_in_which_the_same_topic_is_longer() {
+        let ending_at = |id: &str, next_offset| {
+            let topic = TopicCopy {
+                id: id.to_owned(),
+                replication_factor: 1,
+                config: BTreeMap::new(),
+                partitions: vec![PartitionCopy { next_offset, ..PartitionCopy::default() }],
+                schedules: Vec::new(),
+            };
+            Run { topics: [("orders".to_owned(), topic)].into(), ..run(Some(&[]), &[]) }
+        };
+        assert!(!supersedes(&ending_at("a", 4), &ending_at("a", 5)));
+        assert!(supersedes(&ending_at("a", 5), &ending_at("a", 5)));
+        assert!(supersedes(&ending_at("b", 4), &ending_at("a", 5)));
     }
 
     #[test]

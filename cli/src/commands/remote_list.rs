@@ -10,10 +10,26 @@ use crate::failure::Failure;
 use crate::output::{self, count, human_bytes, or_dash, table};
 use crate::position::Timestamp;
 
+/// How many directories a note suggests.
+const NAMES_MAX: usize = 10;
+
 pub(super) async fn run(session: &Session, arguments: ListRemote) -> Result<(), Failure> {
     let remote = Remote::open(&arguments.url, arguments.store)?;
     let options = store_options(arguments.store);
     let listing = listing::list(&remote, arguments.topic.as_deref(), &options).await?;
+    if listing.topics.is_empty() && arguments.topic.is_none() {
+        // After a total loss, a wrong prefix would read as the loss of the store too.
+        let below = match listing.directories.as_slice() {
+            [] => String::new(),
+            names => format!(
+                "; this one contains {}",
+                output::list(&names[..names.len().min(NAMES_MAX)])
+            ),
+        };
+        output::notice(&format!(
+            "note: the URL must be the cluster's remote.url, with its prefix{below}"
+        ));
+    }
     output::show(session.format(arguments.out), &listing, describe)
 }
 

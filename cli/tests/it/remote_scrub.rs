@@ -133,3 +133,16 @@ fn backup_saves_what_can_be_read_and_fills_the_gap_later() {
     assert!(stderr(&incremental).contains("offsets 1 to 1 ("), "{incremental:?}");
     assert_eq!(restored("last"), [3, 1]);
 }
+
+#[test]
+fn backup_saves_the_events_of_a_lost_manifest_that_the_leader_still_has() {
+    let uploaded = Uploaded::start();
+    let (cluster, directory) = (&uploaded.cluster, tempfile::tempdir().unwrap());
+    uploaded.evict();
+    assert_eq!(cluster.run_ok(&["consume", "orders"]).lines().count(), 3);
+    let manifests = uploaded.store.keys().into_iter().filter(|key| key.ends_with(".manifest"));
+    manifests.for_each(|key| uploaded.store.remove(&key));
+    let created = cluster.cli(&["backup", "create", directory.path().to_str().unwrap()]);
+    assert!(created.status.success() && stderr(&created).contains("3 new"), "{created:?}");
+    assert!(stderr(&created).contains("the object store has lost"), "{created:?}");
+}

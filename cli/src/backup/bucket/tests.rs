@@ -229,13 +229,17 @@ fn overwritten_file_is_not_reused() {
 }
 
 #[test]
-fn damaged_or_missing_index_is_rebuilt_from_the_manifests() {
+fn damaged_missing_or_stale_index_is_rebuilt_from_the_manifests() {
     let model = Model::default();
     block_on(model.create(1)).unwrap();
+    let stale = model.store.object(INDEX).unwrap();
     model.store.insert(INDEX, Bytes::from_static(b"{"));
     block_on(model.create(2)).unwrap();
     model.store.remove(INDEX);
     block_on(model.create(3)).unwrap();
+    model.store.insert(INDEX, stale);
+    block_on(model.prune(9)).unwrap();
+    block_on(model.create(4)).unwrap();
     block_on(model.check()).unwrap();
 }
 

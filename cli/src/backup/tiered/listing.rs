@@ -15,6 +15,9 @@ pub(crate) struct Listing {
     pub(crate) url: String,
     /// By cluster, name and time.
     pub(crate) topics: Vec<ListedTopic>,
+    /// What the URL directly contains. Under the right one, those are cluster IDs.
+    #[serde(skip)]
+    pub(crate) directories: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -56,11 +59,11 @@ pub(crate) async fn list(
     name: Option<&str>,
     options: &str,
 ) -> Result<Listing, Failure> {
-    let mut topics = Vec::new();
-    for cluster in remote.store.list_directories("").await? {
-        let ids = inventory::topic_ids(&*remote.store, &cluster).await?;
+    let (directories, mut topics) = (remote.store.list_directories("").await?, Vec::new());
+    for cluster in &directories {
+        let ids = inventory::topic_ids(&*remote.store, cluster).await?;
         let summaries = stream::iter(ids).map(async |id| {
-            let topic = StoredTopic::read(remote, &cluster, id, name).await?;
+            let topic = StoredTopic::read(remote, cluster, id, name).await?;
             Ok::<_, Failure>(topic.and_then(|topic| summarize(remote, &topic, options)))
         });
         let summaries: Vec<_> = summaries.buffered(CONCURRENT_REQUESTS).try_collect().await?;
@@ -70,7 +73,7 @@ pub(crate) async fn list(
         let newest_ms = topic.partitions.iter().filter_map(|it| it.newest_time_ms).max();
         (topic.cluster_id.clone(), topic.name.clone(), newest_ms)
     });
-    Ok(Listing { url: remote.url.clone(), topics })
+    Ok(Listing { url: remote.url.clone(), topics, directories })
 }
 
 /// Returns `None` for a directory that tiering did not write, such as one of a backup.

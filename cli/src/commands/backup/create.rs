@@ -101,7 +101,7 @@ async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failu
         repository: &repository,
         staging: &staging,
         previous: previous_copies(&repository, &run.cluster_id, &topics).await?,
-        unreadable: damage::find(&admin, &topics).await,
+        unreadable: damage::find(&admin, &topics, false).await,
         has_schedules: cluster.broker.feature_level >= SCHEDULES_LEVEL,
     };
     let saved = creator.cut_and_copy(&mut topics).await;

@@ -14,7 +14,9 @@ pub(super) type Unreadable = ByPartition<Vec<Range<i64>>>;
 
 /// Scrubs the tiered ones of `topics`, and warns of what it finds. An incremental run does not read
 /// old events again, so it would not notice their loss otherwise.
-pub(super) async fn find(admin: &Admin, topics: &[TopicListing]) -> Unreadable {
+///
+/// A leader may still have a lost manifest in memory, so its offsets count only if a read `has_failed`.
+pub(super) async fn find(admin: &Admin, topics: &[TopicListing], has_failed: bool) -> Unreadable {
     let scrub = async {
         let tiered = admin.remote_scrubs(None).await?;
         let mut names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
@@ -31,7 +33,8 @@ pub(super) async fn find(admin: &Admin, topics: &[TopicListing]) -> Unreadable {
         warn_unchecked(error);
     }
     let mut unreadable = BTreeMap::new();
-    for scrub in scrubs {
+    for mut scrub in scrubs {
+        scrub.damage.retain(|range| has_failed || !range.key.ends_with(".manifest"));
         let Some(description) = &scrub.description else { continue };
         let (topic, partition) = (&scrub.topic, scrub.partition);
         warn(format!(

@@ -107,7 +107,8 @@ impl Source<'_> {
             let attempt = self.attempt(repository, staging, previous, scope, &unreadable).await;
             if attempt.as_ref().is_err_and(|it| it.has_reason(reason::REMOTE_UNAVAILABLE)) {
                 // Only a read finds a corrupt block.
-                let mut found = damage::find(self.admin, std::slice::from_ref(self.topic)).await;
+                let mut found =
+                    damage::find(self.admin, std::slice::from_ref(self.topic), true).await;
                 if let Some(offsets) = found.remove(&self.key()).filter(|it| *it != unreadable) {
                     unreadable = offsets;
                     continue;

@@ -26,6 +26,7 @@ pub(super) struct ProtectedRun {
 enum Reason {
     OtherCluster,
     Partial,
+    RolledBack,
     Damaged,
 }
 
@@ -75,6 +76,10 @@ impl<'a> Protection<'a> {
             Some((number, damage)) => {
                 (Reason::Damaged, format!("run {number} cannot replace it, because {damage}"))
             }
+            None if self.kept.iter().any(|later| later.is_rolled_back_from(&coverage)) => (
+                Reason::RolledBack,
+                "it has events that the cluster has lost since, for example in a recovery".to_owned(),
+            ),
             None if has_later_run && run.is_full() == Some(true) => (
                 Reason::Partial,
                 "it is its cluster's last full run; the later ones are incomplete, or may have lacked permissions".to_owned(),

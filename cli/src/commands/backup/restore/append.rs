@@ -20,6 +20,7 @@ pub(super) struct Addition {
     pub(super) records: u64,
     /// The first offset that both the partition and the store retain.
     start: i64,
+    was_empty: bool,
 }
 
 /// The uploaded records, and the topic that receives them.
@@ -65,13 +66,20 @@ impl Appender<'_> {
             return Err(Failure::error("objects of the topic are missing or damaged")
                 .hint("append the rest with --skip-damaged"));
         };
-        Ok(Addition { from: end, records: contents.records, start })
+        let was_empty = bounds.log_start_offset == end;
+        Ok(Addition { from: end, records: contents.records, start, was_empty })
     }
 
     pub(super) async fn append(&self, additions: &[Addition]) -> Result<(), Failure> {
         let partitions = (0..).zip(self.found.copy.partitions.iter().zip(additions));
         let appends = stream::iter(partitions).map(async |(number, (copy, addition))| {
-            self.target(number, copy, addition.start).fill(addition.from).await
+            let target = self.target(number, copy, addition.start);
+            // The first batch can begin with trimmed events. Trimming them again must not delete
+            // any that the partition had before.
+            match addition.was_empty {
+                true => target.restore(addition.from).await,
+                false => target.fill(addition.from).await,
+            }
         });
         appends.buffer_unordered(CONCURRENT_PARTITIONS).try_collect().await
     }

@@ -161,6 +161,9 @@ impl<'a> Selection<'a> {
             match repository.load(number).await? {
                 Ok(run) => {
                     let newer = self.topics.len();
+                    if newer == 0 && !run.missing.is_empty() {
+                        latest::alternatives(repository, &run).await.iter().for_each(warn);
+                    }
                     self.add(&run)?;
                     if !has_all_topics && (1..self.topics.len()).contains(&newer) {
                         warn(format!(

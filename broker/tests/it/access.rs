@@ -209,7 +209,7 @@ pub(crate) async fn call(channel: Channel, path: &str, key: Option<&str>) -> Res
 const OPEN_TO_ALL: &[&str] = &[
     "AccessService/Explain",
     "AccessService/GetAuth",
-    "BackupService/CheckVisibility",
+    "BackupVisibilityService/CheckVisibility",
     "ClusterService/GetCluster",
     "ClusterService/GetMetadata",
     "ClusterService/WatchMetadata",

@@ -37,10 +37,10 @@ methods! {
     BacklogService.ListPendingOffsets(ListPendingOffsetsRequest) -> ListPendingOffsetsResponse;
     BacklogService.Measure(BacklogServiceMeasureRequest) -> BacklogServiceMeasureResponse;
     BackupService.CheckCapacity(CheckCapacityRequest) -> CheckCapacityResponse;
-    BackupService.CheckVisibility(CheckVisibilityRequest) -> CheckVisibilityResponse;
     BackupService.GetPartitionCut(GetPartitionCutRequest) -> GetPartitionCutResponse;
     BackupService.PauseCommits(PauseCommitsRequest) -> PauseCommitsResponse;
     BackupService.ResumeCommits(ResumeCommitsRequest) -> ResumeCommitsResponse;
+    BackupVisibilityService.CheckVisibility(CheckVisibilityRequest) -> CheckVisibilityResponse;
     ClientQuotaService.ListClientQuotas(ListClientQuotasRequest) -> ListClientQuotasResponse;
     ClientQuotaService.SetClientQuota(SetClientQuotaRequest) -> SetClientQuotaResponse;
     ClusterService.AddNode(AddNodeRequest) -> AddNodeResponse;

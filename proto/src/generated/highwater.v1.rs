@@ -22748,34 +22748,6 @@ pub mod backup_service_client {
                 .insert(GrpcMethod::new("highwater.v1.BackupService", "CheckCapacity"));
             self.inner.unary(req, path, codec).await
         }
-        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
-        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
-        pub async fn check_visibility(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CheckVisibilityRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckVisibilityResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.BackupService/CheckVisibility",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("highwater.v1.BackupService", "CheckVisibility"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
     }
 }
 /// Generated server implementations.
@@ -22825,15 +22797,6 @@ pub mod backup_service_server {
             request: tonic::Request<super::CheckCapacityRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CheckCapacityResponse>,
-            tonic::Status,
-        >;
-        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
-        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
-        async fn check_visibility(
-            &self,
-            request: tonic::Request<super::CheckVisibilityRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckVisibilityResponse>,
             tonic::Status,
         >;
     }
@@ -23097,11 +23060,279 @@ pub mod backup_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/highwater.v1.BackupService/CheckVisibility" => {
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BackupServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.BackupService";
+    impl<T> tonic::server::NamedService for BackupServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod backup_visibility_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Tells a backup whether it is full.
+    #[derive(Debug, Clone)]
+    pub struct BackupVisibilityServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BackupVisibilityServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BackupVisibilityServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BackupVisibilityServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BackupVisibilityServiceClient::new(
+                InterceptedService::new(inner, interceptor),
+            )
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
+        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
+        pub async fn check_visibility(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckVisibilityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckVisibilityResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupVisibilityService/CheckVisibility",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.v1.BackupVisibilityService",
+                        "CheckVisibility",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod backup_visibility_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BackupVisibilityServiceServer.
+    #[async_trait]
+    pub trait BackupVisibilityService: std::marker::Send + std::marker::Sync + 'static {
+        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
+        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
+        async fn check_visibility(
+            &self,
+            request: tonic::Request<super::CheckVisibilityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckVisibilityResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Tells a backup whether it is full.
+    #[derive(Debug)]
+    pub struct BackupVisibilityServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BackupVisibilityServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>>
+    for BackupVisibilityServiceServer<T>
+    where
+        T: BackupVisibilityService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.BackupVisibilityService/CheckVisibility" => {
                     #[allow(non_camel_case_types)]
-                    struct CheckVisibilitySvc<T: BackupService>(pub Arc<T>);
+                    struct CheckVisibilitySvc<T: BackupVisibilityService>(pub Arc<T>);
                     impl<
-                        T: BackupService,
+                        T: BackupVisibilityService,
                     > tonic::server::UnaryService<super::CheckVisibilityRequest>
                     for CheckVisibilitySvc<T> {
                         type Response = super::CheckVisibilityResponse;
@@ -23115,7 +23346,10 @@ pub mod backup_service_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as BackupService>::check_visibility(&inner, request)
+                                <T as BackupVisibilityService>::check_visibility(
+                                        &inner,
+                                        request,
+                                    )
                                     .await
                             };
                             Box::pin(fut)
@@ -23165,7 +23399,7 @@ pub mod backup_service_server {
             }
         }
     }
-    impl<T> Clone for BackupServiceServer<T> {
+    impl<T> Clone for BackupVisibilityServiceServer<T> {
         fn clone(&self) -> Self {
             let inner = self.inner.clone();
             Self {
@@ -23178,8 +23412,8 @@ pub mod backup_service_server {
         }
     }
     /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.BackupService";
-    impl<T> tonic::server::NamedService for BackupServiceServer<T> {
+    pub const SERVICE_NAME: &str = "highwater.v1.BackupVisibilityService";
+    impl<T> tonic::server::NamedService for BackupVisibilityServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

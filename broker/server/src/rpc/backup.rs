@@ -1,4 +1,4 @@
-//! BackupService of one listener.
+//! BackupService and BackupVisibilityService of one listener.
 
 use highwater_proto::v1;
 use tonic::{Request, Response, Status};
@@ -12,7 +12,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.BackupService/ResumeCommits", context, resume_commits);
     calls.unary("/highwater.v1.BackupService/GetPartitionCut", context, partition_cut);
     calls.unary("/highwater.v1.BackupService/CheckCapacity", context, check_capacity);
-    calls.unary("/highwater.v1.BackupService/CheckVisibility", context, check_visibility);
+    calls.unary("/highwater.v1.BackupVisibilityService/CheckVisibility", context, check_visibility);
 }
 
 async fn pause_commits(

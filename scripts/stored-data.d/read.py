@@ -122,11 +122,11 @@ def read_records(cli: Cli, topic: str, partition: int, is_compacted: bool) -> st
 
 def read_topic(cli: Cli, listed: dict[str, Any]) -> dict[str, Any]:
     is_compacted = "compact" in listed["config"].get("cleanup.policy", "")
-    partitions = []
-    for partition in cli.json("topic", "describe", listed["name"])["partitions"]:
-        records = read_records(cli, listed["name"], partition["partition"], is_compacted)
-        bounds = ("high_watermark",) if is_compacted else ("log_start_offset", "high_watermark")
-        partitions.append({**pick(partition, *bounds), "records": records})
+    bounds = ("high_watermark",) if is_compacted else ("log_start_offset", "high_watermark")
+    # A read waits for the partition's leader, without which a description has no offsets.
+    records = [read_records(cli, listed["name"], it, is_compacted) for it in range(listed["partitions"])]
+    described = cli.json("topic", "describe", listed["name"])["partitions"]
+    partitions = [{**pick(it, *bounds), "records": records[it["partition"]]} for it in described]
     return {**pick(listed, "id", "config"), "partitions": partitions}
 
 

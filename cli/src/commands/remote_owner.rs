@@ -9,6 +9,9 @@ use crate::args::TakeOverRemote;
 use crate::failure::Failure;
 use crate::output::{self, confirm, count, human_bytes, human_duration_ms, or_dash, table};
 
+/// The feature level from which objects have an owner.
+const OWNERSHIP_LEVEL: u32 = 8;
+
 /// The command's output.
 #[derive(Serialize)]
 struct Outcome {
@@ -19,6 +22,17 @@ struct Outcome {
 
 pub(super) async fn run(session: &Session, args: TakeOverRemote) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
+    // The broker's error is retriable, so the client would wait for the upgrade.
+    let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
+    let level = cluster.broker.feature_level;
+    if level < OWNERSHIP_LEVEL {
+        let message = format!(
+            "a take-over needs feature level {OWNERSHIP_LEVEL}, and the cluster is at {level}"
+        );
+        return Err(
+            Failure::error(message).hint("upgrade all nodes and run 'broker-cli cluster finalize'")
+        );
+    }
     // The client limits this call, which can take longer than the session's timeout.
     let planned = admin.plan_remote_take_over().await;
     let plan = planned.map_err(|error| Failure::from(error).context("counting the objects"))?;
@@ -70,5 +84,8 @@ fn description(plan: &TakeOverPlan, is_dry_run: bool) -> String {
         let events = it.events.to_string();
         [or_dash(it.topic.as_ref()), it.topic_id.clone(), events, human_bytes(it.bytes)]
     });
-    format!("{text}\n{}", table(&["topic", "id", "events", "size"], rows))
+    let unused = table(&["topic", "id", "events", "size"], rows);
+    format!(
+        "{text}\n{unused}\nto keep those events, run 'broker-cli topic restore' before they are deleted\n"
+    )
 }

@@ -170,7 +170,7 @@ fn difference(node: NodeId, found: &BTreeMap<NodeId, BTreeSet<NodeId>>) -> Optio
     let names: Vec<String> = others.iter().map(NodeId::to_string).collect();
     Some(format!(
         "node {node} uses another store than {} {}: they cannot read each other's objects; give \
-         all nodes the same remote.endpoint and remote.region",
+         all nodes the same remote.url, remote.endpoint and remote.region",
         if others.len() == 1 { "node" } else { "nodes" },
         names.join(", ")
     ))

@@ -16,7 +16,9 @@ use crate::failure::Failure;
 /// What is appended to one partition.
 pub(super) struct Addition {
     /// The partition's end offset before.
-    pub(super) from: i64,
+    from: i64,
+    /// The first offset that is added.
+    pub(super) first: i64,
     pub(super) records: u64,
     /// The first offset that both the partition and the store retain.
     start: i64,
@@ -54,20 +56,30 @@ impl Appender<'_> {
             return Err(Failure::error(message)
                 .hint("restore the store's events to a new topic with --as, without --append"));
         }
-        if end < copy.first_offset {
-            let last = copy.first_offset - 1;
+        let (was_empty, mut first) = (bounds.log_start_offset == end, start.max(end));
+        if !was_empty
+            && let Some(batch) = target.saved_batches(first).next_batch().await?
+            && (end..first).contains(&batch.first_offset())
+        {
+            first = batch.first_offset();
+            warn(format!(
+                "{target} also gets the trimmed offsets {first} to {}, because they share a batch with later events; trim it to {start} to delete them, with all earlier events",
+                start - 1
+            ));
+        }
+        if end < first {
+            let last = first - 1;
             warn(format!("{target} gets a gap: the store no longer has offsets {end} to {last}"));
         } else if 0 < end && end <= start && end < copy.next_offset {
             warn(format!("{target} has no event in common with the store to compare"));
         }
-        let mut rest = PartitionCopy { first_offset: start.max(end), ..copy.clone() };
+        let mut rest = PartitionCopy { first_offset: first, ..copy.clone() };
         rest.files.retain(|file| file.next_offset > end);
         let Some(contents) = partition::check(&self.found.files, &rest, false).await? else {
             return Err(Failure::error("objects of the topic are missing or damaged")
                 .hint("append the rest with --skip-damaged"));
         };
-        let was_empty = bounds.log_start_offset == end;
-        Ok(Addition { from: end, records: contents.records, start, was_empty })
+        Ok(Addition { from: end, first, records: contents.records, start, was_empty })
     }
 
     pub(super) async fn append(&self, additions: &[Addition]) -> Result<(), Failure> {

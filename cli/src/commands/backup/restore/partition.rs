@@ -197,7 +197,7 @@ impl Target<'_> {
         Ok(next_saved().await?.is_none())
     }
 
-    fn saved_batches(&self, from: i64) -> PartitionBatches<'_> {
+    pub(super) fn saved_batches(&self, from: i64) -> PartitionBatches<'_> {
         PartitionBatches::new(self.files, &self.copy.files, from.max(self.start))
     }
 

@@ -122,10 +122,9 @@ async fn append(
     if !dry_run {
         appender.append(&additions).await.map_err(|failure| failure.and_hint(RESUME_HINT))?;
     }
-    let starts = additions.iter().zip(&found.copy.partitions);
     Ok(Restored {
         records: additions.iter().map(|addition| addition.records).sum(),
-        start_offsets: starts.map(|(added, copy)| added.from.max(copy.first_offset)).collect(),
+        start_offsets: additions.iter().map(|addition| addition.first).collect(),
         held_back: Config::new(),
     })
 }

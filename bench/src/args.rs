@@ -5,6 +5,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::ask::AskArgs;
 use crate::failover::FailoverArgs;
 use crate::load::{Load, ReadOptions};
+use crate::queue::QueueArgs;
 use crate::rebalance::RebalanceArgs;
 use crate::schedules::SchedulesArgs;
 use crate::storage::StorageArgs;
@@ -25,6 +26,8 @@ pub(crate) enum Command {
     Consume(Consume),
     /// Measure end-to-end latency, from an event's scheduled send time until it is read.
     E2e(Load),
+    /// Measure publishing, delivery and acknowledgement through a queue; prints JSON.
+    Queue(QueueArgs),
     /// Measure the longest gap in acknowledgements while a command injects a fault.
     Failover(FailoverArgs),
     /// Measure delays of moved and unmoved partitions while group members join, leave and crash.

@@ -16,6 +16,7 @@ mod pace;
 mod payload;
 mod processes;
 mod produce;
+mod queue;
 mod rebalance;
 mod report;
 mod schedules;
@@ -66,6 +67,10 @@ fn run(command: Command) -> anyhow::Result<()> {
         }
         Command::Ask(args) => {
             let text = runtime()?.block_on(ask::run(&args))?;
+            return std::io::stdout().write_all(text.as_bytes()).context("cannot print the result");
+        }
+        Command::Queue(args) => {
+            let text = runtime()?.block_on(queue::run(&args))?;
             return std::io::stdout().write_all(text.as_bytes()).context("cannot print the result");
         }
         Command::Rebalance(args) => {

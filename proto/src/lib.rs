@@ -26,6 +26,7 @@ mod mirror;
 pub mod partitioner;
 pub mod pem;
 pub mod permission;
+pub mod pubsub;
 #[doc(hidden)]
 pub mod quantity;
 pub mod queue;
@@ -62,6 +63,11 @@ mod generated {
     pub mod internal {
         pub mod v1 {
             include!("generated/highwater.internal.v1.rs");
+        }
+    }
+    pub mod pubsub {
+        pub mod v1 {
+            include!("generated/highwater.pubsub.v1.rs");
         }
     }
 }

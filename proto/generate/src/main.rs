@@ -14,7 +14,13 @@ const HEADER: &str = "\
 // Generated from `proto/protos/` by `proto/generate`: change those files, then run that program.
 ";
 
-/// The public messages that may gain fields. Those released up to version 0.4.0 cannot.
+/// The directories of the packages, below `proto/protos/`.
+const PACKAGES: [&str; 3] = ["highwater/v1", "highwater/internal/v1", "highwater/pubsub/v1"];
+
+/// The package whose messages and enums may all gain fields and values.
+const NON_EXHAUSTIVE_PACKAGE: &str = ".highwater.pubsub.v1";
+
+/// The messages of `highwater.v1` that may gain fields. Those released up to version 0.4.0 cannot.
 const NON_EXHAUSTIVE: [&str; 34] = [
     "CheckVisibilityRequest",
     "CheckVisibilityResponse",
@@ -101,7 +107,7 @@ fn run(is_check: bool) -> Outcome<bool> {
 /// Returns the name and contents of each generated file.
 fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     let mut sources = Vec::new();
-    for package in ["highwater/v1", "highwater/internal/v1"] {
+    for package in PACKAGES {
         for entry in std::fs::read_dir(protos.join(package))? {
             sources.push(format!("{package}/{}", entry?.file_name().to_string_lossy()));
         }
@@ -120,13 +126,15 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     let out = std::env::temp_dir().join(format!("highwater-proto-{}", std::process::id()));
     std::fs::create_dir_all(&out)?;
     let mut builder = tonic_prost_build::configure().bytes(".").btree_map(".").out_dir(&out);
+    builder = builder.type_attribute(NON_EXHAUSTIVE_PACKAGE, "#[non_exhaustive]");
     for name in NON_EXHAUSTIVE {
         builder = builder.type_attribute(format!(".highwater.v1.{name}"), "#[non_exhaustive]");
     }
     let generated = builder.compile_fds(descriptors);
-    for package in ["highwater.v1.rs", "highwater.internal.v1.rs"] {
-        let code = std::fs::read_to_string(out.join(package));
-        files.push((package.to_owned(), format!("{HEADER}\n{}", code?).into_bytes()));
+    for package in PACKAGES {
+        let name = format!("{}.rs", package.replace('/', "."));
+        let code = std::fs::read_to_string(out.join(&name));
+        files.push((name, format!("{HEADER}\n{}", code?).into_bytes()));
     }
     std::fs::remove_dir_all(&out)?;
     generated?;

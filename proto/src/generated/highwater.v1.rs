@@ -2742,6 +2742,1515 @@ pub mod consumer_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Requests the backlog in some ranges of one topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BacklogServiceMeasureRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// At most 1,000 ranges. An empty range still reports the transaction that blocks its partition.
+    #[prost(message, repeated, tag = "2")]
+    pub ranges: ::prost::alloc::vec::Vec<PartitionRange>,
+    /// Whether to look up the names of the blocking transactions, which queries every coordinator.
+    #[prost(bool, tag = "3")]
+    pub wants_names: bool,
+}
+/// The offsets start \<= offset \< end of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionRange {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// First offset in the range.
+    #[prost(int64, tag = "2")]
+    pub start: i64,
+    /// First offset after the range.
+    #[prost(int64, tag = "3")]
+    pub end: i64,
+}
+/// The backlog in each range.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BacklogServiceMeasureResponse {
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub backlogs: ::prost::alloc::vec::Vec<PartitionBacklog>,
+}
+/// What a consumer can read in a range.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionBacklog {
+    /// False if the partition's leader did not respond. The other fields are then not set.
+    #[prost(bool, tag = "1")]
+    pub is_known: bool,
+    /// The number of readable records. For a large range, this is an upper bound.
+    #[prost(uint64, tag = "2")]
+    pub records: u64,
+    /// The offset after the last readable record; the start of the range if there is none.
+    #[prost(int64, tag = "3")]
+    pub end_offset: i64,
+    /// The partition's oldest open transaction, if there is one.
+    #[prost(message, optional, tag = "4")]
+    pub held_by: ::core::option::Option<BlockingTransaction>,
+    /// Whether the leader knows that it has compacted nothing from the start of the range on.
+    #[prost(bool, tag = "5")]
+    pub is_uncompacted: bool,
+    /// The epoch of that leader.
+    #[prost(uint64, tag = "6")]
+    pub leader_epoch: u64,
+}
+/// The open transaction at which committed reads of a partition stop.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BlockingTransaction {
+    /// Its name; empty if it was not requested, the caller may not see it, or its coordinator did not
+    /// respond.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its producer ID.
+    #[prost(int64, tag = "2")]
+    pub producer_id: i64,
+    /// The offset at which committed reads stop.
+    #[prost(int64, tag = "3")]
+    pub stable_offset: i64,
+    /// When its first batch was appended, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub started_at_ms: i64,
+}
+/// Requests a consumer group's pending offsets.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPendingOffsetsRequest {
+    /// The group's name.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+/// A consumer group's pending offsets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPendingOffsetsResponse {
+    /// The oldest of each partition that has any.
+    #[prost(message, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<PendingOffset>,
+}
+/// An offset that takes effect if its transaction commits. Until the transaction ends, a new owner
+/// of the partition cannot start to read.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PendingOffset {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The transaction's name; empty if the caller may not see it.
+    #[prost(string, tag = "3")]
+    pub transaction: ::prost::alloc::string::String,
+    /// The transaction's producer ID.
+    #[prost(int64, tag = "4")]
+    pub producer_id: i64,
+    /// When the group received the offset, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "5")]
+    pub sent_at_ms: i64,
+}
+/// Generated client implementations.
+pub mod backlog_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// A difference of offsets overstates what a consumer has left to read: transaction markers and
+    /// aborted records occupy offsets too, and an open transaction hides everything after its first
+    /// record.
+    #[derive(Debug, Clone)]
+    pub struct BacklogServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BacklogServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BacklogServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BacklogServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BacklogServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Measures ranges of a topic at the partitions' leaders. Any node accepts the request. It follows
+        /// the `highwater-isolation` header, as ConsumerService does, and needs permission to see the topic.
+        pub async fn measure(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BacklogServiceMeasureRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BacklogServiceMeasureResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BacklogService/Measure",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BacklogService", "Measure"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the offsets that open transactions have sent to a group. Any node
+        /// accepts the request. It needs permission to see the group, and omits hidden topics.
+        pub async fn list_pending_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPendingOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BacklogService/ListPendingOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.BacklogService", "ListPendingOffsets"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod backlog_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BacklogServiceServer.
+    #[async_trait]
+    pub trait BacklogService: std::marker::Send + std::marker::Sync + 'static {
+        /// Measures ranges of a topic at the partitions' leaders. Any node accepts the request. It follows
+        /// the `highwater-isolation` header, as ConsumerService does, and needs permission to see the topic.
+        async fn measure(
+            &self,
+            request: tonic::Request<super::BacklogServiceMeasureRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BacklogServiceMeasureResponse>,
+            tonic::Status,
+        >;
+        /// Lists the offsets that open transactions have sent to a group. Any node
+        /// accepts the request. It needs permission to see the group, and omits hidden topics.
+        async fn list_pending_offsets(
+            &self,
+            request: tonic::Request<super::ListPendingOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingOffsetsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// A difference of offsets overstates what a consumer has left to read: transaction markers and
+    /// aborted records occupy offsets too, and an open transaction hides everything after its first
+    /// record.
+    #[derive(Debug)]
+    pub struct BacklogServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BacklogServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BacklogServiceServer<T>
+    where
+        T: BacklogService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.BacklogService/Measure" => {
+                    #[allow(non_camel_case_types)]
+                    struct MeasureSvc<T: BacklogService>(pub Arc<T>);
+                    impl<
+                        T: BacklogService,
+                    > tonic::server::UnaryService<super::BacklogServiceMeasureRequest>
+                    for MeasureSvc<T> {
+                        type Response = super::BacklogServiceMeasureResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BacklogServiceMeasureRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BacklogService>::measure(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MeasureSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BacklogService/ListPendingOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListPendingOffsetsSvc<T: BacklogService>(pub Arc<T>);
+                    impl<
+                        T: BacklogService,
+                    > tonic::server::UnaryService<super::ListPendingOffsetsRequest>
+                    for ListPendingOffsetsSvc<T> {
+                        type Response = super::ListPendingOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPendingOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BacklogService>::list_pending_offsets(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListPendingOffsetsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BacklogServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.BacklogService";
+    impl<T> tonic::server::NamedService for BacklogServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Pauses one coordinator.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseCommitsRequest {
+    /// A random number that distinguishes concurrent pauses.
+    #[prost(uint64, tag = "1")]
+    pub pause_id: u64,
+    /// The coordinator's partition of `__transactions`. 0 is valid even if there is no coordinator.
+    #[prost(uint32, tag = "2")]
+    pub coordinator: u32,
+}
+/// The state of a paused coordinator.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseCommitsResponse {
+    /// The number of coordinators, which is 0 until the cluster's first transaction.
+    #[prost(uint32, tag = "1")]
+    pub coordinators: u32,
+    /// Changes whenever the coordinator commits a transaction, and may change when it moves.
+    #[prost(uint64, tag = "2")]
+    pub commit_version: u64,
+}
+/// Resumes one coordinator.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeCommitsRequest {
+    /// As in PauseCommitsRequest.
+    #[prost(uint64, tag = "1")]
+    pub pause_id: u64,
+    /// As in PauseCommitsRequest.
+    #[prost(uint32, tag = "2")]
+    pub coordinator: u32,
+}
+/// The state of a coordinator just before it resumed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeCommitsResponse {
+    /// As in PauseCommitsResponse.
+    #[prost(uint32, tag = "1")]
+    pub coordinators: u32,
+    /// As in PauseCommitsResponse.
+    #[prost(uint64, tag = "2")]
+    pub commit_version: u64,
+}
+/// Requests the cut of one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPartitionCutRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's id if the client knows it.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+}
+/// The committed records of a partition, including those that follow an open transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetPartitionCutResponse {
+    /// First retained offset.
+    #[prost(int64, tag = "1")]
+    pub log_start_offset: i64,
+    /// The offset at which committed reads stop.
+    #[prost(int64, tag = "2")]
+    pub stable_offset: i64,
+    /// The offset at which uncommitted reads stop.
+    #[prost(int64, tag = "3")]
+    pub high_watermark: i64,
+    /// The open and aborted transactions between those two offsets; at most 100,000.
+    #[prost(message, repeated, tag = "4")]
+    pub uncommitted: ::prost::alloc::vec::Vec<UncommittedRange>,
+    /// The epoch of the leader.
+    #[prost(uint64, tag = "5")]
+    pub leader_epoch: u64,
+}
+/// One producer's transactional batches at the offsets start \<= offset \< end.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UncommittedRange {
+    /// The producer's ID.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// First offset in the range.
+    #[prost(int64, tag = "2")]
+    pub start: i64,
+    /// First offset after the range.
+    #[prost(int64, tag = "3")]
+    pub end: i64,
+}
+/// What a restore adds to a cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckCapacityRequest {
+    /// The number of new topics.
+    #[prost(uint64, tag = "1")]
+    pub topics: u64,
+    /// The number of their partitions.
+    #[prost(uint64, tag = "2")]
+    pub partitions: u64,
+    /// The number of new queues.
+    #[prost(uint64, tag = "3")]
+    pub queues: u64,
+    /// The consumer groups that get offsets, whether or not they exist.
+    #[prost(string, repeated, tag = "4")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether schedules are created.
+    #[prost(bool, tag = "5")]
+    pub has_schedules: bool,
+    /// Whether schemas are registered.
+    #[prost(bool, tag = "6")]
+    pub has_schemas: bool,
+}
+/// The result of a capacity check.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckCapacityResponse {
+    /// For each limit that would be exceeded, a description for people. Empty if the restore fits.
+    #[prost(string, repeated, tag = "1")]
+    pub exceeded_limits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Selects the topics of a backup.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckVisibilityRequest {
+    /// Names, or prefixes that end with `*`. Empty for all topics.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// What a missing permission or a deny rule can omit from the caller's responses.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckVisibilityResponse {
+    /// Selected topics.
+    #[prost(bool, tag = "1")]
+    pub hides_topics: bool,
+    /// The settings of selected topics.
+    #[prost(bool, tag = "2")]
+    pub hides_topic_settings: bool,
+    /// Groups, with their offsets and settings.
+    #[prost(bool, tag = "3")]
+    pub hides_groups: bool,
+    /// Queues.
+    #[prost(bool, tag = "4")]
+    pub hides_queues: bool,
+    /// Subjects of the schema registry.
+    #[prost(bool, tag = "5")]
+    pub hides_subjects: bool,
+}
+/// Generated client implementations.
+pub mod backup_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// To save every transaction completely or not at all, pause the commits of all coordinators, read
+    /// the groups' offsets and each partition's cut, and resume. The results are consistent if no
+    /// coordinator's `commit_version` has changed. The records can be read afterwards.
+    #[derive(Debug, Clone)]
+    pub struct BackupServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BackupServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BackupServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BackupServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BackupServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Delays the commits of one transaction coordinator until ResumeCommits, for at most 5 s. Responds
+        /// once its earlier commits have reached all their partitions. Any node accepts
+        /// the request. It needs the admin permission on the cluster.
+        pub async fn pause_commits(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseCommitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseCommitsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupService/PauseCommits",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BackupService", "PauseCommits"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends a pause, unless it has expired. It needs the same permission.
+        pub async fn resume_commits(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeCommitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeCommitsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupService/ResumeCommits",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BackupService", "ResumeCommits"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes which records of a partition are committed. Any node accepts the
+        /// request. It needs permission to consume the topic.
+        pub async fn get_partition_cut(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPartitionCutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPartitionCutResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupService/GetPartitionCut",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.BackupService", "GetPartitionCut"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks whether a restore fits into the cluster's limits, and reserves nothing. Any node accepts
+        /// the request. It needs permission to see the cluster.
+        pub async fn check_capacity(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckCapacityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckCapacityResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupService/CheckCapacity",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BackupService", "CheckCapacity"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod backup_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BackupServiceServer.
+    #[async_trait]
+    pub trait BackupService: std::marker::Send + std::marker::Sync + 'static {
+        /// Delays the commits of one transaction coordinator until ResumeCommits, for at most 5 s. Responds
+        /// once its earlier commits have reached all their partitions. Any node accepts
+        /// the request. It needs the admin permission on the cluster.
+        async fn pause_commits(
+            &self,
+            request: tonic::Request<super::PauseCommitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseCommitsResponse>,
+            tonic::Status,
+        >;
+        /// Ends a pause, unless it has expired. It needs the same permission.
+        async fn resume_commits(
+            &self,
+            request: tonic::Request<super::ResumeCommitsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeCommitsResponse>,
+            tonic::Status,
+        >;
+        /// Describes which records of a partition are committed. Any node accepts the
+        /// request. It needs permission to consume the topic.
+        async fn get_partition_cut(
+            &self,
+            request: tonic::Request<super::GetPartitionCutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPartitionCutResponse>,
+            tonic::Status,
+        >;
+        /// Checks whether a restore fits into the cluster's limits, and reserves nothing. Any node accepts
+        /// the request. It needs permission to see the cluster.
+        async fn check_capacity(
+            &self,
+            request: tonic::Request<super::CheckCapacityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckCapacityResponse>,
+            tonic::Status,
+        >;
+    }
+    /// To save every transaction completely or not at all, pause the commits of all coordinators, read
+    /// the groups' offsets and each partition's cut, and resume. The results are consistent if no
+    /// coordinator's `commit_version` has changed. The records can be read afterwards.
+    #[derive(Debug)]
+    pub struct BackupServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BackupServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BackupServiceServer<T>
+    where
+        T: BackupService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.BackupService/PauseCommits" => {
+                    #[allow(non_camel_case_types)]
+                    struct PauseCommitsSvc<T: BackupService>(pub Arc<T>);
+                    impl<
+                        T: BackupService,
+                    > tonic::server::UnaryService<super::PauseCommitsRequest>
+                    for PauseCommitsSvc<T> {
+                        type Response = super::PauseCommitsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PauseCommitsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupService>::pause_commits(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PauseCommitsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BackupService/ResumeCommits" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResumeCommitsSvc<T: BackupService>(pub Arc<T>);
+                    impl<
+                        T: BackupService,
+                    > tonic::server::UnaryService<super::ResumeCommitsRequest>
+                    for ResumeCommitsSvc<T> {
+                        type Response = super::ResumeCommitsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResumeCommitsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupService>::resume_commits(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResumeCommitsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BackupService/GetPartitionCut" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetPartitionCutSvc<T: BackupService>(pub Arc<T>);
+                    impl<
+                        T: BackupService,
+                    > tonic::server::UnaryService<super::GetPartitionCutRequest>
+                    for GetPartitionCutSvc<T> {
+                        type Response = super::GetPartitionCutResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetPartitionCutRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupService>::get_partition_cut(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetPartitionCutSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BackupService/CheckCapacity" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckCapacitySvc<T: BackupService>(pub Arc<T>);
+                    impl<
+                        T: BackupService,
+                    > tonic::server::UnaryService<super::CheckCapacityRequest>
+                    for CheckCapacitySvc<T> {
+                        type Response = super::CheckCapacityResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckCapacityRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupService>::check_capacity(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckCapacitySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BackupServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.BackupService";
+    impl<T> tonic::server::NamedService for BackupServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod backup_visibility_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Tells a backup whether it is full.
+    #[derive(Debug, Clone)]
+    pub struct BackupVisibilityServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BackupVisibilityServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BackupVisibilityServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BackupVisibilityServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BackupVisibilityServiceClient::new(
+                InterceptedService::new(inner, interceptor),
+            )
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
+        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
+        pub async fn check_visibility(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckVisibilityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckVisibilityResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BackupVisibilityService/CheckVisibility",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.v1.BackupVisibilityService",
+                        "CheckVisibility",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod backup_visibility_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BackupVisibilityServiceServer.
+    #[async_trait]
+    pub trait BackupVisibilityService: std::marker::Send + std::marker::Sync + 'static {
+        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
+        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
+        async fn check_visibility(
+            &self,
+            request: tonic::Request<super::CheckVisibilityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckVisibilityResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Tells a backup whether it is full.
+    #[derive(Debug)]
+    pub struct BackupVisibilityServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BackupVisibilityServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>>
+    for BackupVisibilityServiceServer<T>
+    where
+        T: BackupVisibilityService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.BackupVisibilityService/CheckVisibility" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckVisibilitySvc<T: BackupVisibilityService>(pub Arc<T>);
+                    impl<
+                        T: BackupVisibilityService,
+                    > tonic::server::UnaryService<super::CheckVisibilityRequest>
+                    for CheckVisibilitySvc<T> {
+                        type Response = super::CheckVisibilityResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckVisibilityRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BackupVisibilityService>::check_visibility(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckVisibilitySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BackupVisibilityServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.BackupVisibilityService";
+    impl<T> tonic::server::NamedService for BackupVisibilityServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// What a member sends.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinRequest {
@@ -3384,7 +4893,7 @@ pub mod group_service_client {
                 .insert(GrpcMethod::new("highwater.v1.GroupService", "Join"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Lists the groups that this node coordinates. Call it on every node to list all groups.
+        /// Lists the groups that this node coordinates. With the request metadata `highwater-scope:  cluster`, it lists all groups, or fails with NOT_READY if a coordinator does not respond.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::GroupServiceListRequest>,
@@ -3564,7 +5073,7 @@ pub mod group_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::JoinRequest>>,
         ) -> std::result::Result<tonic::Response<Self::JoinStream>, tonic::Status>;
-        /// Lists the groups that this node coordinates. Call it on every node to list all groups.
+        /// Lists the groups that this node coordinates. With the request metadata `highwater-scope:  cluster`, it lists all groups, or fails with NOT_READY if a coordinator does not respond.
         async fn list(
             &self,
             request: tonic::Request<super::GroupServiceListRequest>,
@@ -13981,504 +15490,6 @@ pub mod ask_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Requests the backlog in some ranges of one topic.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BacklogServiceMeasureRequest {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// At most 1,000 ranges. An empty range still reports the transaction that blocks its partition.
-    #[prost(message, repeated, tag = "2")]
-    pub ranges: ::prost::alloc::vec::Vec<PartitionRange>,
-    /// Whether to look up the names of the blocking transactions, which queries every coordinator.
-    #[prost(bool, tag = "3")]
-    pub wants_names: bool,
-}
-/// The offsets start \<= offset \< end of a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PartitionRange {
-    /// The partition.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// First offset in the range.
-    #[prost(int64, tag = "2")]
-    pub start: i64,
-    /// First offset after the range.
-    #[prost(int64, tag = "3")]
-    pub end: i64,
-}
-/// The backlog in each range.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BacklogServiceMeasureResponse {
-    /// In the order of the request.
-    #[prost(message, repeated, tag = "1")]
-    pub backlogs: ::prost::alloc::vec::Vec<PartitionBacklog>,
-}
-/// What a consumer can read in a range.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PartitionBacklog {
-    /// False if the partition's leader did not respond. The other fields are then not set.
-    #[prost(bool, tag = "1")]
-    pub is_known: bool,
-    /// The number of readable records. For a large range, this is an upper bound.
-    #[prost(uint64, tag = "2")]
-    pub records: u64,
-    /// The offset after the last readable record; the start of the range if there is none.
-    #[prost(int64, tag = "3")]
-    pub end_offset: i64,
-    /// The partition's oldest open transaction, if there is one.
-    #[prost(message, optional, tag = "4")]
-    pub held_by: ::core::option::Option<BlockingTransaction>,
-    /// Whether the leader knows that it has compacted nothing from the start of the range on.
-    #[prost(bool, tag = "5")]
-    pub is_uncompacted: bool,
-    /// The epoch of that leader.
-    #[prost(uint64, tag = "6")]
-    pub leader_epoch: u64,
-}
-/// The open transaction at which committed reads of a partition stop.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BlockingTransaction {
-    /// Its name; empty if it was not requested, the caller may not see it, or its coordinator did not
-    /// respond.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Its producer ID.
-    #[prost(int64, tag = "2")]
-    pub producer_id: i64,
-    /// The offset at which committed reads stop.
-    #[prost(int64, tag = "3")]
-    pub stable_offset: i64,
-    /// When its first batch was appended, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "4")]
-    pub started_at_ms: i64,
-}
-/// Requests a consumer group's pending offsets.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListPendingOffsetsRequest {
-    /// The group's name.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-}
-/// A consumer group's pending offsets.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListPendingOffsetsResponse {
-    /// The oldest of each partition that has any.
-    #[prost(message, repeated, tag = "1")]
-    pub offsets: ::prost::alloc::vec::Vec<PendingOffset>,
-}
-/// An offset that takes effect if its transaction commits. Until the transaction ends, a new owner
-/// of the partition cannot start to read.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PendingOffset {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// The transaction's name; empty if the caller may not see it.
-    #[prost(string, tag = "3")]
-    pub transaction: ::prost::alloc::string::String,
-    /// The transaction's producer ID.
-    #[prost(int64, tag = "4")]
-    pub producer_id: i64,
-    /// When the group received the offset, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "5")]
-    pub sent_at_ms: i64,
-}
-/// Generated client implementations.
-pub mod backlog_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// A difference of offsets overstates what a consumer has left to read: transaction markers and
-    /// aborted records occupy offsets too, and an open transaction hides everything after its first
-    /// record.
-    #[derive(Debug, Clone)]
-    pub struct BacklogServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl BacklogServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> BacklogServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> BacklogServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            BacklogServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Measures ranges of a topic at the partitions' leaders. Any node accepts the request. It follows
-        /// the `highwater-isolation` header, as ConsumerService does, and needs permission to see the topic.
-        pub async fn measure(
-            &mut self,
-            request: impl tonic::IntoRequest<super::BacklogServiceMeasureRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BacklogServiceMeasureResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.BacklogService/Measure",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.BacklogService", "Measure"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the offsets that open transactions have sent to a group. Only the group's coordinator
-        /// accepts the request. It needs permission to see the group, and omits hidden topics.
-        pub async fn list_pending_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListPendingOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListPendingOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.BacklogService/ListPendingOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("highwater.v1.BacklogService", "ListPendingOffsets"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod backlog_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with BacklogServiceServer.
-    #[async_trait]
-    pub trait BacklogService: std::marker::Send + std::marker::Sync + 'static {
-        /// Measures ranges of a topic at the partitions' leaders. Any node accepts the request. It follows
-        /// the `highwater-isolation` header, as ConsumerService does, and needs permission to see the topic.
-        async fn measure(
-            &self,
-            request: tonic::Request<super::BacklogServiceMeasureRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BacklogServiceMeasureResponse>,
-            tonic::Status,
-        >;
-        /// Lists the offsets that open transactions have sent to a group. Only the group's coordinator
-        /// accepts the request. It needs permission to see the group, and omits hidden topics.
-        async fn list_pending_offsets(
-            &self,
-            request: tonic::Request<super::ListPendingOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListPendingOffsetsResponse>,
-            tonic::Status,
-        >;
-    }
-    /// A difference of offsets overstates what a consumer has left to read: transaction markers and
-    /// aborted records occupy offsets too, and an open transaction hides everything after its first
-    /// record.
-    #[derive(Debug)]
-    pub struct BacklogServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> BacklogServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for BacklogServiceServer<T>
-    where
-        T: BacklogService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.BacklogService/Measure" => {
-                    #[allow(non_camel_case_types)]
-                    struct MeasureSvc<T: BacklogService>(pub Arc<T>);
-                    impl<
-                        T: BacklogService,
-                    > tonic::server::UnaryService<super::BacklogServiceMeasureRequest>
-                    for MeasureSvc<T> {
-                        type Response = super::BacklogServiceMeasureResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BacklogServiceMeasureRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as BacklogService>::measure(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MeasureSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.BacklogService/ListPendingOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListPendingOffsetsSvc<T: BacklogService>(pub Arc<T>);
-                    impl<
-                        T: BacklogService,
-                    > tonic::server::UnaryService<super::ListPendingOffsetsRequest>
-                    for ListPendingOffsetsSvc<T> {
-                        type Response = super::ListPendingOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListPendingOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as BacklogService>::list_pending_offsets(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListPendingOffsetsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for BacklogServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.BacklogService";
-    impl<T> tonic::server::NamedService for BacklogServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 /// The limits of a client ID, enforced on each node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClientQuota {
@@ -22403,1017 +23414,6 @@ pub mod audit_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.v1.AuditService";
     impl<T> tonic::server::NamedService for AuditServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Pauses one coordinator.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PauseCommitsRequest {
-    /// A random number that distinguishes concurrent pauses.
-    #[prost(uint64, tag = "1")]
-    pub pause_id: u64,
-    /// The coordinator's partition of `__transactions`. 0 is valid even if there is no coordinator.
-    #[prost(uint32, tag = "2")]
-    pub coordinator: u32,
-}
-/// The state of a paused coordinator.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PauseCommitsResponse {
-    /// The number of coordinators, which is 0 until the cluster's first transaction.
-    #[prost(uint32, tag = "1")]
-    pub coordinators: u32,
-    /// Changes whenever the coordinator commits a transaction, and may change when it moves.
-    #[prost(uint64, tag = "2")]
-    pub commit_version: u64,
-}
-/// Resumes one coordinator.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ResumeCommitsRequest {
-    /// As in PauseCommitsRequest.
-    #[prost(uint64, tag = "1")]
-    pub pause_id: u64,
-    /// As in PauseCommitsRequest.
-    #[prost(uint32, tag = "2")]
-    pub coordinator: u32,
-}
-/// The state of a coordinator just before it resumed.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ResumeCommitsResponse {
-    /// As in PauseCommitsResponse.
-    #[prost(uint32, tag = "1")]
-    pub coordinators: u32,
-    /// As in PauseCommitsResponse.
-    #[prost(uint64, tag = "2")]
-    pub commit_version: u64,
-}
-/// Requests the cut of one partition.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetPartitionCutRequest {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The topic's id if the client knows it.
-    #[prost(string, tag = "2")]
-    pub topic_id: ::prost::alloc::string::String,
-    /// The partition.
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
-}
-/// The committed records of a partition, including those that follow an open transaction.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetPartitionCutResponse {
-    /// First retained offset.
-    #[prost(int64, tag = "1")]
-    pub log_start_offset: i64,
-    /// The offset at which committed reads stop.
-    #[prost(int64, tag = "2")]
-    pub stable_offset: i64,
-    /// The offset at which uncommitted reads stop.
-    #[prost(int64, tag = "3")]
-    pub high_watermark: i64,
-    /// The open and aborted transactions between those two offsets; at most 100,000.
-    #[prost(message, repeated, tag = "4")]
-    pub uncommitted: ::prost::alloc::vec::Vec<UncommittedRange>,
-    /// The epoch of the leader.
-    #[prost(uint64, tag = "5")]
-    pub leader_epoch: u64,
-}
-/// One producer's transactional batches at the offsets start \<= offset \< end.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UncommittedRange {
-    /// The producer's ID.
-    #[prost(int64, tag = "1")]
-    pub producer_id: i64,
-    /// First offset in the range.
-    #[prost(int64, tag = "2")]
-    pub start: i64,
-    /// First offset after the range.
-    #[prost(int64, tag = "3")]
-    pub end: i64,
-}
-/// What a restore adds to a cluster.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckCapacityRequest {
-    /// The number of new topics.
-    #[prost(uint64, tag = "1")]
-    pub topics: u64,
-    /// The number of their partitions.
-    #[prost(uint64, tag = "2")]
-    pub partitions: u64,
-    /// The number of new queues.
-    #[prost(uint64, tag = "3")]
-    pub queues: u64,
-    /// The consumer groups that get offsets, whether or not they exist.
-    #[prost(string, repeated, tag = "4")]
-    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Whether schedules are created.
-    #[prost(bool, tag = "5")]
-    pub has_schedules: bool,
-    /// Whether schemas are registered.
-    #[prost(bool, tag = "6")]
-    pub has_schemas: bool,
-}
-/// The result of a capacity check.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckCapacityResponse {
-    /// For each limit that would be exceeded, a description for people. Empty if the restore fits.
-    #[prost(string, repeated, tag = "1")]
-    pub exceeded_limits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Selects the topics of a backup.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckVisibilityRequest {
-    /// Names, or prefixes that end with `*`. Empty for all topics.
-    #[prost(string, repeated, tag = "1")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// What a missing permission or a deny rule can omit from the caller's responses.
-#[non_exhaustive]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckVisibilityResponse {
-    /// Selected topics.
-    #[prost(bool, tag = "1")]
-    pub hides_topics: bool,
-    /// The settings of selected topics.
-    #[prost(bool, tag = "2")]
-    pub hides_topic_settings: bool,
-    /// Groups, with their offsets and settings.
-    #[prost(bool, tag = "3")]
-    pub hides_groups: bool,
-    /// Queues.
-    #[prost(bool, tag = "4")]
-    pub hides_queues: bool,
-    /// Subjects of the schema registry.
-    #[prost(bool, tag = "5")]
-    pub hides_subjects: bool,
-}
-/// Generated client implementations.
-pub mod backup_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// To save every transaction completely or not at all, pause the commits of all coordinators, read
-    /// the groups' offsets and each partition's cut, and resume. The results are consistent if no
-    /// coordinator's `commit_version` has changed. The records can be read afterwards.
-    #[derive(Debug, Clone)]
-    pub struct BackupServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl BackupServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> BackupServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> BackupServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            BackupServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Delays the commits of one transaction coordinator until ResumeCommits, for at most 5 s. Responds
-        /// once its earlier commits have reached all their partitions. Only the coordinator's node accepts
-        /// the request. It needs the admin permission on the cluster.
-        pub async fn pause_commits(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PauseCommitsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PauseCommitsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.BackupService/PauseCommits",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.BackupService", "PauseCommits"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Ends a pause, unless it has expired. It needs the same node and permission.
-        pub async fn resume_commits(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ResumeCommitsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResumeCommitsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.BackupService/ResumeCommits",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.BackupService", "ResumeCommits"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Describes which records of a partition are committed. Only the partition's leader accepts the
-        /// request. It needs permission to consume the topic.
-        pub async fn get_partition_cut(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetPartitionCutRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetPartitionCutResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.BackupService/GetPartitionCut",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("highwater.v1.BackupService", "GetPartitionCut"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Checks whether a restore fits into the cluster's limits, and reserves nothing. Any node accepts
-        /// the request. It needs permission to see the cluster.
-        pub async fn check_capacity(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CheckCapacityRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckCapacityResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.BackupService/CheckCapacity",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.BackupService", "CheckCapacity"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod backup_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with BackupServiceServer.
-    #[async_trait]
-    pub trait BackupService: std::marker::Send + std::marker::Sync + 'static {
-        /// Delays the commits of one transaction coordinator until ResumeCommits, for at most 5 s. Responds
-        /// once its earlier commits have reached all their partitions. Only the coordinator's node accepts
-        /// the request. It needs the admin permission on the cluster.
-        async fn pause_commits(
-            &self,
-            request: tonic::Request<super::PauseCommitsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PauseCommitsResponse>,
-            tonic::Status,
-        >;
-        /// Ends a pause, unless it has expired. It needs the same node and permission.
-        async fn resume_commits(
-            &self,
-            request: tonic::Request<super::ResumeCommitsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResumeCommitsResponse>,
-            tonic::Status,
-        >;
-        /// Describes which records of a partition are committed. Only the partition's leader accepts the
-        /// request. It needs permission to consume the topic.
-        async fn get_partition_cut(
-            &self,
-            request: tonic::Request<super::GetPartitionCutRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetPartitionCutResponse>,
-            tonic::Status,
-        >;
-        /// Checks whether a restore fits into the cluster's limits, and reserves nothing. Any node accepts
-        /// the request. It needs permission to see the cluster.
-        async fn check_capacity(
-            &self,
-            request: tonic::Request<super::CheckCapacityRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckCapacityResponse>,
-            tonic::Status,
-        >;
-    }
-    /// To save every transaction completely or not at all, pause the commits of all coordinators, read
-    /// the groups' offsets and each partition's cut, and resume. The results are consistent if no
-    /// coordinator's `commit_version` has changed. The records can be read afterwards.
-    #[derive(Debug)]
-    pub struct BackupServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> BackupServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for BackupServiceServer<T>
-    where
-        T: BackupService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.BackupService/PauseCommits" => {
-                    #[allow(non_camel_case_types)]
-                    struct PauseCommitsSvc<T: BackupService>(pub Arc<T>);
-                    impl<
-                        T: BackupService,
-                    > tonic::server::UnaryService<super::PauseCommitsRequest>
-                    for PauseCommitsSvc<T> {
-                        type Response = super::PauseCommitsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PauseCommitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as BackupService>::pause_commits(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PauseCommitsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.BackupService/ResumeCommits" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResumeCommitsSvc<T: BackupService>(pub Arc<T>);
-                    impl<
-                        T: BackupService,
-                    > tonic::server::UnaryService<super::ResumeCommitsRequest>
-                    for ResumeCommitsSvc<T> {
-                        type Response = super::ResumeCommitsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResumeCommitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as BackupService>::resume_commits(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResumeCommitsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.BackupService/GetPartitionCut" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetPartitionCutSvc<T: BackupService>(pub Arc<T>);
-                    impl<
-                        T: BackupService,
-                    > tonic::server::UnaryService<super::GetPartitionCutRequest>
-                    for GetPartitionCutSvc<T> {
-                        type Response = super::GetPartitionCutResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetPartitionCutRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as BackupService>::get_partition_cut(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetPartitionCutSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.BackupService/CheckCapacity" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckCapacitySvc<T: BackupService>(pub Arc<T>);
-                    impl<
-                        T: BackupService,
-                    > tonic::server::UnaryService<super::CheckCapacityRequest>
-                    for CheckCapacitySvc<T> {
-                        type Response = super::CheckCapacityResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckCapacityRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as BackupService>::check_capacity(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckCapacitySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for BackupServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.BackupService";
-    impl<T> tonic::server::NamedService for BackupServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Generated client implementations.
-pub mod backup_visibility_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Tells a backup whether it is full.
-    #[derive(Debug, Clone)]
-    pub struct BackupVisibilityServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl BackupVisibilityServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> BackupVisibilityServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> BackupVisibilityServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            BackupVisibilityServiceClient::new(
-                InterceptedService::new(inner, interceptor),
-            )
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
-        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
-        pub async fn check_visibility(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CheckVisibilityRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckVisibilityResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.BackupVisibilityService/CheckVisibility",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "highwater.v1.BackupVisibilityService",
-                        "CheckVisibility",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod backup_visibility_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with BackupVisibilityServiceServer.
-    #[async_trait]
-    pub trait BackupVisibilityService: std::marker::Send + std::marker::Sync + 'static {
-        /// Checks whether the caller's permissions can hide anything that a backup saves. The result depends
-        /// only on the rules, not on which resources exist. Any node accepts it from any authenticated caller.
-        async fn check_visibility(
-            &self,
-            request: tonic::Request<super::CheckVisibilityRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckVisibilityResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Tells a backup whether it is full.
-    #[derive(Debug)]
-    pub struct BackupVisibilityServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> BackupVisibilityServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>>
-    for BackupVisibilityServiceServer<T>
-    where
-        T: BackupVisibilityService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.BackupVisibilityService/CheckVisibility" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckVisibilitySvc<T: BackupVisibilityService>(pub Arc<T>);
-                    impl<
-                        T: BackupVisibilityService,
-                    > tonic::server::UnaryService<super::CheckVisibilityRequest>
-                    for CheckVisibilitySvc<T> {
-                        type Response = super::CheckVisibilityResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckVisibilityRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as BackupVisibilityService>::check_visibility(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckVisibilitySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for BackupVisibilityServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.BackupVisibilityService";
-    impl<T> tonic::server::NamedService for BackupVisibilityServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -16,8 +16,9 @@ fn generated_code_is_up_to_date() {
         );
         files.push(name);
     }
-    for package in ["protos/highwater/v1", "protos/highwater/internal/v1"] {
-        for entry in proto.join(package).read_dir().expect("the package is a directory") {
+    for package in ["v1", "internal/v1", "pubsub/v1"] {
+        let package = format!("protos/highwater/{package}");
+        for entry in proto.join(&package).read_dir().expect("the package is a directory") {
             let name = entry.expect("the directory is readable").file_name();
             let name = format!("{package}/{}", name.to_string_lossy());
             assert!(files.contains(&name.as_str()), "{name} is new: run proto/generate");

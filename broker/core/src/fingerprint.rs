@@ -1,4 +1,4 @@
-//! Hashes the contents of an HTTP request, to distinguish a retry from another use of its
+//! Hashes the contents of a publish request, to distinguish a retry from another use of its
 //! idempotency key (ADR 68). Fingerprints are stored, so their input must never change.
 
 use bytes::Buf;

@@ -32,6 +32,19 @@ pub enum PeerError {
     },
 }
 
+impl PeerError {
+    /// Returns the error for a method that the node lacks.
+    #[doc(hidden)]
+    pub fn unimplemented(address: &str) -> Self {
+        Self::Refused {
+            address: address.to_owned(),
+            reason: "UNIMPLEMENTED".to_owned(),
+            message: "the node runs an older version".to_owned(),
+            metadata: std::collections::BTreeMap::new(),
+        }
+    }
+}
+
 /// Unary calls to another node's internal address. Every call has a deadline of its own (a few
 /// seconds).
 #[async_trait]
@@ -175,6 +188,24 @@ pub trait PeerCalls: Send + Sync + 'static {
         let why = "FilterService is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
+    /// CursorNodeService.ResolvePartitions. An older node refuses it with `UNIMPLEMENTED`, and so
+    /// does the default implementation.
+    async fn resolve_partitions(
+        &self,
+        address: &str,
+        _request: internal::ResolvePartitionsRequest,
+    ) -> Result<internal::ResolvePartitionsResponse, PeerError> {
+        Err(PeerError::unimplemented(address))
+    }
+    /// CursorNodeService.ReadPartitions. An older node refuses it with `UNIMPLEMENTED`, and so
+    /// does the default implementation.
+    async fn read_partitions(
+        &self,
+        address: &str,
+        _request: internal::ReadPartitionsRequest,
+    ) -> Result<internal::ReadPartitionsResponse, PeerError> {
+        Err(PeerError::unimplemented(address))
+    }
     /// MirrorNodeService.Call. By default it fails, as it does on an older node.
     async fn call_mirror(
         &self,
@@ -191,6 +222,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         _request: internal::CallRemoteRequest,
     ) -> Result<internal::CallRemoteResponse, PeerError> {
         let why = "RemoteNodeService is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// ForwardingService.Call. By default it fails, as it does on an older node.
+    async fn forward_call(
+        &self,
+        address: &str,
+        _request: internal::ForwardedRequest,
+    ) -> Result<internal::ForwardedResponse, PeerError> {
+        let why = "ForwardingService is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
     /// NodeService.CallQueue. By default it fails, as it does on an older node.
@@ -237,6 +277,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         _request: v1::ConditionalProduceRequest,
     ) -> Result<v1::ProduceResponse, PeerError> {
         let why = "ForwardConditionalProduce is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// ProduceNodeService.ForwardBatches. By default it fails, as it does on an older node.
+    async fn forward_batches(
+        &self,
+        address: &str,
+        _request: internal::ForwardBatchesRequest,
+    ) -> Result<internal::ForwardBatchesResponse, PeerError> {
+        let why = "ForwardBatches is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
     /// NodeService.ForwardClaimFence. By default it fails, as it does on an older node.

@@ -78,7 +78,8 @@ pub use runtime::published::TransferNotice;
 pub use state::aborted_index::AbortedTransaction;
 pub use state::fences::CONDITIONS_LEVEL;
 pub use state::keyed_batches::{
-    FINGERPRINTS_LEVEL, stamp_fingerprint, stamp_idempotency_key, stamped_fingerprint,
+    FINGERPRINTS_LEVEL, keyed_producer, stamp_fingerprint, stamp_idempotency_key,
+    stamped_fingerprint,
 };
 pub use state::marker::{
     Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch, TRANSACTIONS_LEVEL,

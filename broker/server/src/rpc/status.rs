@@ -7,6 +7,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::error::BrokerError;
+use crate::service::error::error_metadata;
 use crate::service::{CallError, NodeId, error_details, is_transient_error};
 
 /// `ErrorInfo.domain` of every error.
@@ -45,6 +46,7 @@ pub(super) fn code(reason: &str) -> Code {
         | "FENCED_LEADER_EPOCH"
         | "UNKNOWN_PRODUCER"
         | "QUEUE_TOPIC_DELETED"
+        | "QUEUE_MISMATCH"
         | "STALE_RECEIPT"
         | "READ_ONLY_TOPIC"
         | "PROMOTE_REFUSED"
@@ -90,24 +92,29 @@ fn truncated(mut text: String, bytes_max: usize) -> String {
     text
 }
 
-/// Builds the status of a failed unary call. Its metadata holds the error's details, plus
-/// `retriable` and `may_have_been_written`, each "true" or "false".
+/// Builds the status of a failed unary call.
 pub(super) fn status(error: &BrokerError, address_of: &dyn Fn(NodeId) -> Option<String>) -> Status {
-    let mut metadata = error_details(error, address_of);
-    metadata.insert("retriable".to_owned(), is_transient_error(error).to_string());
-    metadata.insert("may_have_been_written".to_owned(), error.may_have_been_written().to_string());
-    with_info(error.reason(), &error.to_string(), metadata)
+    with_info(error.reason(), &error.to_string(), error_metadata(error, address_of))
+}
+
+fn with_info(reason: &str, message: &str, metadata: BTreeMap<String, String>) -> Status {
+    with_code(code(reason), reason, message, metadata)
 }
 
 /// Builds a status with an `ErrorInfo`, truncating long messages and metadata values.
-fn with_info(reason: &str, message: &str, metadata: BTreeMap<String, String>) -> Status {
+pub(super) fn with_code(
+    code: Code,
+    reason: &str,
+    message: &str,
+    metadata: BTreeMap<String, String>,
+) -> Status {
     let message = truncated(message.to_owned(), MESSAGE_BYTES_MAX);
     let metadata: HashMap<String, String> = metadata
         .into_iter()
         .map(|(name, value)| (name, truncated(value, VALUE_BYTES_MAX)))
         .collect();
     let details = ErrorDetails::with_error_info(reason, DOMAIN, metadata);
-    Status::with_error_details(code(reason), message, details)
+    Status::with_error_details(code, message, details)
 }
 
 /// Like [`status()`], for an error that may come from another node.

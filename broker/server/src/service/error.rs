@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use highwater_proto::v1;
+
 use crate::cluster::NodeId;
 use crate::cluster::forwarding::AttemptError;
 use crate::cluster::peer::PeerError;
@@ -18,6 +20,15 @@ pub(crate) enum CallError {
     /// Another node's error, relayed unchanged.
     #[error("{message}")]
     Remote { reason: String, message: String, metadata: BTreeMap<String, String> },
+}
+
+impl From<v1::ErrorDetail> for CallError {
+    /// Converts the error of one item in another node's response.
+    fn from(detail: v1::ErrorDetail) -> Self {
+        let v1::ErrorDetail { reason, message, mut metadata, .. } = detail;
+        add_flags(&mut metadata, detail.retriable, detail.may_have_been_written);
+        Self::Remote { reason, message, metadata }
+    }
 }
 
 impl AttemptError for CallError {
@@ -44,6 +55,29 @@ impl CallError {
                 metadata.get("retriable").is_some_and(|it| it == "true")
             }
         }
+    }
+
+    /// Whether an event may have been written despite the error.
+    pub(crate) fn may_have_been_written(&self) -> bool {
+        match self {
+            Self::Local(error) => error.may_have_been_written(),
+            Self::Remote { metadata, .. } => {
+                metadata.get("may_have_been_written").is_some_and(|it| it == "true")
+            }
+        }
+    }
+
+    /// Copies the error of a forwarded call, for each item that the call carried. A lost response
+    /// stays this node's error; any other gets the form that another node would send.
+    pub(crate) fn duplicate(&self) -> Self {
+        let metadata = match self {
+            Self::Local(BrokerError::OutcomeUnknown { why }) => {
+                return BrokerError::OutcomeUnknown { why }.into();
+            }
+            Self::Local(error) => error_metadata(error, &|_| None),
+            Self::Remote { metadata, .. } => metadata.clone(),
+        };
+        Self::Remote { reason: self.reason().to_owned(), message: self.to_string(), metadata }
     }
 
     /// The reason code that clients branch on.
@@ -173,6 +207,21 @@ pub(crate) fn error_details(
     pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
+/// Returns an error's details, plus `retriable` and `may_have_been_written`, each "true" or "false".
+pub(crate) fn error_metadata(
+    error: &BrokerError,
+    address_of: &dyn Fn(NodeId) -> Option<String>,
+) -> BTreeMap<String, String> {
+    let mut metadata = error_details(error, address_of);
+    add_flags(&mut metadata, is_transient_error(error), error.may_have_been_written());
+    metadata
+}
+
+fn add_flags(metadata: &mut BTreeMap<String, String>, retriable: bool, may_be_written: bool) {
+    metadata.insert("retriable".to_owned(), retriable.to_string());
+    metadata.insert("may_have_been_written".to_owned(), may_be_written.to_string());
+}
+
 /// Whether the same request may succeed shortly. A limit on load clears without intervention, but a
 /// limit on the number of resources does not.
 pub(crate) fn is_transient_error(error: &BrokerError) -> bool {
@@ -180,6 +229,6 @@ pub(crate) fn is_transient_error(error: &BrokerError) -> bool {
 }
 
 /// Returns the error for a request's invalid `field`.
-pub(super) fn invalid(field: &str, why: impl Into<String>) -> BrokerError {
+pub(crate) fn invalid(field: &str, why: impl Into<String>) -> BrokerError {
     BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() }
 }

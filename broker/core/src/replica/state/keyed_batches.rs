@@ -28,7 +28,14 @@ const KEYED_ID_BIT: i64 = 1 << 62;
 /// remains an ordinary producer.
 const KEYED_EPOCH: i16 = i16::MAX;
 
-/// Returns a copy of a valid batch whose producer is the first 62 bits of the SHA-256 of `key`.
+/// Returns the producer ID and epoch that stand for `key`. The ID has the first 62 bits of its
+/// SHA-256.
+pub fn keyed_producer(key: &str) -> (i64, i16) {
+    let hash = digest(&SHA256, key.as_bytes()).as_ref().get_u64();
+    (KEYED_ID_BIT | (hash >> 2).cast_signed(), KEYED_EPOCH)
+}
+
+/// Returns a copy of a valid batch whose producer is [`keyed_producer`].
 pub fn stamp_idempotency_key(batch: &[u8], key: &str) -> Result<(Bytes, BatchHeader), BatchError> {
     stamp_fingerprint(batch, key, 0)
 }
@@ -39,9 +46,8 @@ pub fn stamp_fingerprint(
     key: &str,
     fingerprint: u32,
 ) -> Result<(Bytes, BatchHeader), BatchError> {
-    let hash = digest(&SHA256, key.as_bytes()).as_ref().get_u64();
-    let id = KEYED_ID_BIT | (hash >> 2).cast_signed();
-    let batch = restamp_producer(batch, id, KEYED_EPOCH, fingerprint.cast_signed())?;
+    let (id, epoch) = keyed_producer(key);
+    let batch = restamp_producer(batch, id, epoch, fingerprint.cast_signed())?;
     let header = BatchHeader::read(&batch)?;
     Ok((batch, header))
 }

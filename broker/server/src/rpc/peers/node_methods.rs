@@ -1,8 +1,14 @@
 //! The method paths of the services between nodes, shared by client and server.
 
 pub(super) const FORWARD_FILTERED_FETCH: &str = "/highwater.internal.v1.FilterService/ForwardFetch";
+pub(super) const FORWARD_CALL: &str = "/highwater.internal.v1.ForwardingService/Call";
+pub(super) const FORWARD_BATCHES: &str = "/highwater.internal.v1.ProduceNodeService/ForwardBatches";
+pub(super) const RESOLVE_PARTITIONS: &str =
+    "/highwater.internal.v1.CursorNodeService/ResolvePartitions";
+pub(super) const READ_PARTITIONS: &str = "/highwater.internal.v1.CursorNodeService/ReadPartitions";
 pub(super) const CALL_MIRROR: &str = "/highwater.internal.v1.MirrorNodeService/Call";
 pub(super) const CALL_REMOTE: &str = "/highwater.internal.v1.RemoteNodeService/Call";
+pub(super) const WORK: &str = "/highwater.internal.v1.QueueNodeService/Work";
 
 macro_rules! node_methods {
     ($($name:ident = $method:literal,)*) => {

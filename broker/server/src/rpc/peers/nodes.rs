@@ -55,6 +55,7 @@ fn required<T>(field: Option<T>, name: &str) -> Result<T, BrokerError> {
 
 impl NodeService {
     pub(in crate::rpc) fn register_methods(self, calls: &mut Calls) {
+        super::forwarded_calls::register_methods(calls, &self.context);
         let service = Arc::new(self);
         calls.unary(node_methods::GET_FOUNDING_STATE, &service, Self::get_founding_state);
         calls.unary(node_methods::PROMISE_FOUNDING, &service, Self::promise_founding);
@@ -65,6 +66,7 @@ impl NodeService {
         calls.unary(node_methods::GET_PARTITIONS, &service, Self::get_partitions);
         calls.unary(node_methods::FORWARD_PRODUCE, &service, Self::forward_produce);
         calls.unary(node_methods::FORWARD_CONDITIONAL_PRODUCE, &service, Self::forward_produce_if);
+        calls.unary(node_methods::FORWARD_BATCHES, &service, Self::forward_batches);
         calls.unary(node_methods::FORWARD_CLAIM_FENCE, &service, Self::forward_claim_fence);
         calls.unary(node_methods::FORWARD_FETCH, &service, Self::forward_fetch);
         calls.unary(
@@ -73,6 +75,8 @@ impl NodeService {
             Self::forward_uncommitted_fetch,
         );
         calls.unary(node_methods::FORWARD_FILTERED_FETCH, &service, Self::forward_filtered_fetch);
+        calls.unary(node_methods::RESOLVE_PARTITIONS, &service, Self::resolve_partitions);
+        calls.unary(node_methods::READ_PARTITIONS, &service, Self::read_partitions);
         calls.unary(node_methods::CALL_MIRROR, &service, Self::call_mirror);
         calls.unary(node_methods::CALL_REMOTE, &service, Self::call_remote);
         calls.unary(node_methods::CALL_QUEUE, &service, Self::call_queue);
@@ -279,6 +283,20 @@ impl NodeService {
         )
     }
 
+    async fn forward_batches(
+        self: Arc<Self>,
+        request: Request<internal::ForwardBatchesRequest>,
+    ) -> Result<Response<internal::ForwardBatchesResponse>, Status> {
+        self.check(&request)?;
+        let produce = self.context.service.produce();
+        let results = produce.produce_bundle_for_node(&self.in_flight, request.into_inner()).await;
+        let results = results.into_iter().map(|result| internal::ForwardedBatchResult {
+            error: result.as_ref().err().map(|error| status::detail(error, &|_| None)),
+            response: result.ok(),
+        });
+        Ok(Response::new(internal::ForwardBatchesResponse { results: results.collect() }))
+    }
+
     async fn forward_claim_fence(
         self: Arc<Self>,
         request: Request<v1::ClaimFenceRequest>,
@@ -329,6 +347,24 @@ impl NodeService {
                 .await,
         )?
         .into_inner();
+        Ok(crate::rpc::response_memory::response(response, memory))
+    }
+
+    async fn resolve_partitions(
+        self: Arc<Self>,
+        request: Request<internal::ResolvePartitionsRequest>,
+    ) -> Result<Response<internal::ResolvePartitionsResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.service.consume().resolve_partitions_here(request.get_ref()).await)
+    }
+
+    async fn read_partitions(
+        self: Arc<Self>,
+        request: Request<internal::ReadPartitionsRequest>,
+    ) -> Result<Response<internal::ReadPartitionsResponse>, Status> {
+        self.check(&request)?;
+        let read = self.context.service.consume().read_partitions_here(request.get_ref()).await;
+        let (response, memory) = respond(read)?.into_inner();
         Ok(crate::rpc::response_memory::response(response, memory))
     }
 

@@ -35,6 +35,9 @@ const RECOVERY_MAX: Duration = Duration::from_secs(30);
 /// The additional time allowed for a new leader to load a partition's queues.
 const QUEUE_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// The additional time allowed for a coordinator's commits to finish before it pauses.
+const PAUSE_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// The additional time allowed for a test of the object store.
 const REMOTE_CHECK_MAX: Duration = Duration::from_secs(10);
 
@@ -105,6 +108,23 @@ impl GrpcPeerCalls {
         let channel = self.channel(address, ExpectedPeer::Known)?;
         let response = self.exchange(channel, method, AnyMessage::new(request), wait).await;
         decode(address, response)
+    }
+
+    /// Calls a method that older nodes lack, so that the caller can fall back to another.
+    async fn call_if_known<Resp: Message + Default>(
+        &self,
+        address: &str,
+        method: &'static str,
+        request: impl Message + 'static,
+        wait: Duration,
+    ) -> Result<Resp, PeerError> {
+        let channel = self.channel(address, ExpectedPeer::Known)?;
+        match self.exchange(channel, method, AnyMessage::new(request), wait).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => {
+                Err(PeerError::unimplemented(address))
+            }
+            response => decode(address, response),
+        }
     }
 
     /// Calls a leader. One that accepts no connection counts as no leader, so that the request
@@ -305,6 +325,15 @@ impl PeerCalls for GrpcPeerCalls {
         self.call_leader(address, node_methods::FORWARD_CONDITIONAL_PRODUCE, request, wait).await
     }
 
+    async fn forward_batches(
+        &self,
+        address: &str,
+        request: internal::ForwardBatchesRequest,
+    ) -> Result<internal::ForwardBatchesResponse, PeerError> {
+        let wait = produce_timeout(request.requests.first().map_or(0, |it| it.timeout_ms));
+        self.call_leader(address, node_methods::FORWARD_BATCHES, request, wait).await
+    }
+
     async fn forward_claim_fence(
         &self,
         address: &str,
@@ -378,6 +407,35 @@ impl PeerCalls for GrpcPeerCalls {
         let wait =
             Duration::from_millis(request.fetch.as_ref().map_or(0, |it| it.wait_ms_max.into()));
         self.call_leader(address, node_methods::FORWARD_FILTERED_FETCH, request, wait).await
+    }
+
+    async fn forward_call(
+        &self,
+        address: &str,
+        request: internal::ForwardedRequest,
+    ) -> Result<internal::ForwardedResponse, PeerError> {
+        let wait = match request.call {
+            Some(internal::forwarded_request::Call::PauseCommits(_)) => PAUSE_WAIT_MAX,
+            _ => Duration::ZERO,
+        };
+        self.call_leader(address, node_methods::FORWARD_CALL, request, wait).await
+    }
+
+    async fn resolve_partitions(
+        &self,
+        address: &str,
+        request: internal::ResolvePartitionsRequest,
+    ) -> Result<internal::ResolvePartitionsResponse, PeerError> {
+        self.call_if_known(address, node_methods::RESOLVE_PARTITIONS, request, Duration::ZERO).await
+    }
+
+    async fn read_partitions(
+        &self,
+        address: &str,
+        request: internal::ReadPartitionsRequest,
+    ) -> Result<internal::ReadPartitionsResponse, PeerError> {
+        let wait = Duration::from_millis(request.wait_ms_max.into());
+        self.call_if_known(address, node_methods::READ_PARTITIONS, request, wait).await
     }
 
     async fn call_mirror(

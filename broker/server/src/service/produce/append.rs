@@ -326,7 +326,7 @@ impl ProduceService {
             timeout: produce_timeout(new.timeout_ms),
         };
         if let Some(key) = key {
-            (batch, header) = self.stamp_key(&batch, &header, key)?;
+            (batch, header) = self.stamp_key(batch, header, key)?;
         }
         let expected = required.map(|it| Box::new(it.expected));
         let append = Append { batch, header, acks, conditions, expected };

@@ -2,8 +2,7 @@
 //! apply to, and claims fences. The leader evaluates them (`replica/core/conditions.rs`).
 
 use bytes::Bytes;
-use futures::future::join_all;
-use highwater_proto::batch::BatchHeader;
+use highwater_proto::batch::{BatchBuilder, BatchHeader, BatchLimits, Compression};
 use highwater_proto::conditions::{SeveralPartitions, check_name, common_partition};
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
@@ -11,18 +10,18 @@ use prost::Message;
 
 use super::ProduceService;
 use super::append::AppendMode;
+use super::forwarding::{BatchResult, Dispatch};
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::topic_config::requires_schemas;
 use crate::error::{BrokerError, ConditionError, check_feature_level};
 use crate::net::InFlight;
 use crate::replica::{
-    CONDITIONS_LEVEL, Expectations, FINGERPRINTS_LEVEL, stamp_fingerprint, stamp_idempotency_key,
-    stamped_fingerprint,
+    CONDITIONS_LEVEL, Expectations, FINGERPRINTS_LEVEL, keyed_producer, stamp_fingerprint,
+    stamp_idempotency_key, stamped_fingerprint,
 };
 use crate::service::error::{CallError, from_leader, invalid};
 use crate::service::fault_hook::FaultPoint;
-use crate::service::{
-    BatchOrigin, count, produce_timeout, reject_internal_topic, wire_offset, with_deferred_inputs,
-};
+use crate::service::{BatchOrigin, count, produce_timeout, reject_internal_topic, wire_offset};
 
 /// An expected offset that no partition reaches. Duplicates are detected first, so a batch with it
 /// only looks up its idempotency key.
@@ -72,18 +71,20 @@ impl ProduceService {
         check_feature_level("conditional publishing", CONDITIONS_LEVEL, self.node.feature_level())
     }
 
-    /// Stamps a validated batch with its idempotency key. It keeps the fingerprint of an HTTP
-    /// request if the cluster can store that.
+    /// Stamps a validated batch with its idempotency key. It keeps the fingerprint of its request if
+    /// the cluster can store that.
     pub(super) fn stamp_key(
         &self,
-        batch: &[u8],
-        header: &BatchHeader,
+        batch: Bytes,
+        header: BatchHeader,
         key: &str,
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
         let is_supported = self.node.feature_level() >= FINGERPRINTS_LEVEL;
-        Ok(match stamped_fingerprint(header).filter(|_| is_supported) {
-            Some(fingerprint) => stamp_fingerprint(batch, key, fingerprint)?,
-            None => stamp_idempotency_key(batch, key)?,
+        Ok(match stamped_fingerprint(&header).filter(|_| is_supported) {
+            // The node that encoded the batch has stamped it.
+            Some(_) if keyed_producer(key).0 == header.producer_id => (batch, header),
+            Some(fingerprint) => stamp_fingerprint(&batch, key, fingerprint)?,
+            None => stamp_idempotency_key(&batch, key)?,
         })
     }
 
@@ -91,15 +92,20 @@ impl ProduceService {
     /// key from a different request. Returns each partition's outcome.
     pub(super) async fn produce_each_if(
         &self,
-        in_flight: &InFlight,
+        dispatch: Dispatch<'_>,
         mut requests: Vec<v1::ProduceRequest>,
         required: &RequestConditions,
-    ) -> Vec<Result<v1::ProduceResponse, CallError>> {
+    ) -> Vec<BatchResult> {
         let mut outcomes = Vec::with_capacity(requests.len());
         if requests.len() > 1 && required.conditions.idempotency_key.is_some() {
             let mut lookup = required.clone();
             lookup.conditions.expected_offset = Some(LOOKUP_OFFSET);
-            let found = self.send_each_if(in_flight, &requests, &lookup).await;
+            let probes = match self.probes_for(&requests) {
+                Ok(probes) => probes,
+                Err(error) => return vec![Err(error.into())],
+            };
+            let found =
+                self.send_each(Dispatch { required: Some(&lookup), ..dispatch }, &probes).await;
             for (request, outcome) in std::mem::take(&mut requests).into_iter().zip(found) {
                 match outcome.as_ref().map_err(CallError::reason) {
                     Err("ID_REUSED") => return vec![outcome],
@@ -108,22 +114,34 @@ impl ProduceService {
                 }
             }
         }
-        outcomes.extend(self.send_each_if(in_flight, &requests, required).await);
+        outcomes.extend(self.send_each(dispatch, &requests).await);
         outcomes
     }
 
-    async fn send_each_if(
+    /// Returns the requests that look up the idempotency key of `requests`. A leader compares only
+    /// batch headers, so their records are empty, unless the topic would reject such records.
+    fn probes_for(
         &self,
-        in_flight: &InFlight,
         requests: &[v1::ProduceRequest],
-        required: &RequestConditions,
-    ) -> Vec<Result<v1::ProduceResponse, CallError>> {
-        let mut sends = Vec::with_capacity(requests.len());
-        for request in requests {
-            let attempt = move || self.produce_if_at_leader(in_flight, request.clone(), required);
-            sends.push(self.node.retry_at_leader(attempt));
+    ) -> Result<Vec<v1::ProduceRequest>, BrokerError> {
+        let (view, now_ms) = (self.node.shared_view(), self.clock.wall_ms());
+        let mut probes = requests.to_vec();
+        let topic = requests.first().and_then(|request| view.topics.get(&request.topic));
+        if topic.is_none_or(|topic| requires_schemas(&topic.config)) {
+            return Ok(probes);
         }
-        with_deferred_inputs(join_all(sends)).await
+        for probe in &mut probes {
+            let header = BatchHeader::read(&probe.batch)?;
+            let mut builder = BatchBuilder::new(Compression::None);
+            builder.set_topic_limits(BatchLimits::CEILING);
+            builder.set_producer(header.producer_id, header.producer_epoch, header.base_sequence);
+            for _ in 0..header.record_count {
+                // A compacted topic requires a key.
+                builder.push(now_ms, Some(&[]), None, &[])?;
+            }
+            probe.batch = builder.build()?;
+        }
+        Ok(probes)
     }
 
     /// Assigns partitions to records, so that a retry of the request selects the same ones. An
@@ -161,25 +179,6 @@ impl ProduceService {
         Ok(())
     }
 
-    /// Appends one batch with conditions to one partition, locally or by forwarding it once.
-    async fn produce_if_at_leader(
-        &self,
-        in_flight: &InFlight,
-        request: v1::ProduceRequest,
-        required: &RequestConditions,
-    ) -> Result<v1::ProduceResponse, CallError> {
-        let request = v1::ConditionalProduceRequest {
-            request: Some(request),
-            conditions: Some(required.conditions.clone()),
-            topic_id: required.topic_id.clone(),
-        };
-        let address = match self.produce_if_here(in_flight, request.clone()).await {
-            Ok(response) => return Ok(response),
-            Err(error) => self.node.forwarding_address(error)?,
-        };
-        self.calls.forward_conditional_produce(&address, request).await.map_err(from_leader)
-    }
-
     /// Appends one batch with conditions that another node has authorized and forwarded.
     pub(crate) async fn produce_if_for_node(
         &self,
@@ -188,7 +187,11 @@ impl ProduceService {
     ) -> Result<v1::ProduceResponse, BrokerError> {
         let is_lookup =
             request.conditions.as_ref().and_then(|it| it.expected_offset) == Some(LOOKUP_OFFSET);
-        let produced = self.produce_if_here(in_flight, request).await;
+        let v1::ConditionalProduceRequest { request, conditions, topic_id } = request;
+        let mode = AppendMode::Conditional(Box::new(conditions.unwrap_or_default()));
+        let request = request.unwrap_or_default();
+        let produced =
+            self.produce_here(in_flight, request, topic_id, BatchOrigin::Native, mode).await;
         // The forwarding node counts only its own errors.
         match &produced {
             Err(BrokerError::Condition(ConditionError::WrongOffset { .. })) if is_lookup => {}
@@ -196,17 +199,6 @@ impl ProduceService {
             Ok(_) => {}
         }
         produced
-    }
-
-    async fn produce_if_here(
-        &self,
-        in_flight: &InFlight,
-        request: v1::ConditionalProduceRequest,
-    ) -> Result<v1::ProduceResponse, BrokerError> {
-        let v1::ConditionalProduceRequest { request, conditions, topic_id } = request;
-        let mode = AppendMode::Conditional(Box::new(conditions.unwrap_or_default()));
-        let request = request.unwrap_or_default();
-        self.produce_here(in_flight, request, topic_id, BatchOrigin::Native, mode).await
     }
 
     /// Claims a fence in any partition, wherever its leader is. A claim is a write, so it needs the

@@ -2,6 +2,7 @@
 
 pub(super) mod append;
 pub(super) mod conditions;
+mod forwarding;
 mod partitioning;
 pub(super) mod publish;
 mod restore;

@@ -7,19 +7,27 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BATCH_BYTES_MAX, BatchBuilder, BatchError, Compression};
+use highwater_proto::batch::{
+    BATCH_BYTES_MAX, BatchBuilder, BatchError, Compression, HEADER_BYTES,
+};
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
+use prost::Message;
 
 use super::ProduceService;
 use super::size_limits::batch_limits;
 use crate::cluster::topic_config::{TimestampPolicy, TopicConfig, requires_schemas};
 use crate::error::BrokerError;
+use crate::fingerprint::Fingerprint;
+use crate::replica::keyed_producer;
 use crate::service::error::PublishError;
 use crate::service::{RequestConditions, count, reject_internal_topic, run_blocking};
 
 /// The timestamp that stands for none, as in Kafka.
 const NO_TIMESTAMP: i64 = -1;
+
+/// How much larger a record typically is in a batch than as a protobuf message, at most.
+const RECORD_OVERHEAD_BYTES: usize = 12;
 
 /// A request's records, grouped by partition.
 pub(super) struct PartitionedBatches {
@@ -31,13 +39,15 @@ pub(super) struct PartitionedBatches {
 
 impl ProduceService {
     /// Encodes one batch for each partition that gets records. A record without a requested
-    /// partition is placed by its key; all those without a key go to one partition.
+    /// partition is placed by its key; all those without a key go to one partition. With
+    /// `contents`, the batches are stamped with it and with the idempotency key.
     pub(super) async fn partition_records(
         &self,
         name: &str,
         compression: Compression,
         records: Vec<(Option<u32>, v1::Record)>,
         required: Option<&RequestConditions>,
+        contents: Option<Fingerprint>,
     ) -> Result<PartitionedBatches, PublishError> {
         reject_internal_topic(name)?;
         let topic = self.partitions.topic(name, "", true).await?;
@@ -53,36 +63,50 @@ impl ProduceService {
         let config = TopicConfig::read(&topic.config);
         let now_ms = self.clock.wall_ms();
         let timestamps = TimestampPolicy::read(&topic.config).allowed(|| now_ms);
-        let mut builders: BTreeMap<u32, BatchBuilder> = BTreeMap::new();
         let mut record_partitions = Vec::with_capacity(records.len());
-        for (index, (requested, record)) in records.into_iter().enumerate() {
-            let reject = |error: BrokerError| {
-                self.metrics.produce_failed(error.reason());
-                PublishError { index: Some(index), error: error.into() }
-            };
-            let partition = match (requested, &record.key) {
+        // Each buffer is allocated once, so that growing it does not copy the records again.
+        let mut capacities: BTreeMap<u32, usize> = BTreeMap::new();
+        for (requested, record) in &records {
+            let partition = match (*requested, &record.key) {
                 (Some(partition), _) => partition,
                 (None, Some(key)) if partitions > 0 => partition_for_key(key, partitions),
                 (None, _) => any,
             };
+            *capacities.entry(partition).or_insert(HEADER_BYTES) +=
+                record.encoded_len() + RECORD_OVERHEAD_BYTES;
+            record_partitions.push(partition);
+        }
+        let mut builders: BTreeMap<u32, BatchBuilder> = BTreeMap::new();
+        for (index, (_, record)) in records.into_iter().enumerate() {
+            let reject = |error: BrokerError| {
+                self.metrics.produce_failed(error.reason());
+                PublishError { index: Some(index), error: error.into() }
+            };
+            let partition = record_partitions[index];
             if partition >= partitions {
                 self.check_partition_exists(name, partition).map_err(reject)?;
             }
             let builder = builders.entry(partition).or_insert_with(|| {
-                let mut builder = BatchBuilder::new(config.compression.unwrap_or(compression));
+                let compression = config.compression.unwrap_or(compression);
+                let mut builder = BatchBuilder::with_capacity(compression, capacities[&partition]);
                 builder.set_topic_limits(batch_limits(&config));
                 builder
             });
             check_record(&record, &config, timestamps.as_ref())
                 .and_then(|()| record.push_to(builder, now_ms))
                 .map_err(|error| reject(with_index(error, index).into()))?;
-            record_partitions.push(partition);
         }
+        let key = required.and_then(|it| it.conditions.idempotency_key.as_deref());
         // A single batch is atomic anyway, and only its leader can recognize it as a retry.
-        let may_be_retry = builders.len() == 1
-            && required.is_some_and(|it| it.conditions.idempotency_key.is_some());
+        let may_be_retry = builders.len() == 1 && key.is_some();
         if let Some(mismatch) = mismatch.filter(|_| !may_be_retry) {
             return Err(self.schema_service.reject_record(&topic, mismatch));
+        }
+        if let Some((key, contents)) = key.zip(contents) {
+            // It covers the whole request, so that every partition detects a change to any record.
+            let fingerprint = contents.in_partitions(&record_partitions).cast_signed();
+            let (id, epoch) = keyed_producer(key);
+            builders.values_mut().for_each(|builder| builder.set_producer(id, epoch, fingerprint));
         }
         let mut batches = Vec::with_capacity(builders.len());
         for (partition, mut builder) in builders {

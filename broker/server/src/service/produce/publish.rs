@@ -1,32 +1,34 @@
-//! Publishing through any node: forwards batches to their leaders.
+//! Publishing through any node.
 //!
-//! `partitioning` turns records into batches, and `append` validates batches.
+//! `partitioning` turns records into batches, `forwarding` takes those to their leaders, and
+//! `append` validates them there.
 
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use highwater_proto::batch::{BatchHeader, Compression};
 use highwater_proto::v1;
 use prost::Message;
 
 use super::ProduceService;
-use super::append::NewBatch;
+use super::append::{NewBatch, produce_timeout};
+use super::forwarding::{BatchResult, Dispatch};
 use super::partitioning::PartitionedBatches;
 use super::size_limits::batch_limits;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::forwarding::RetryMode;
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::fingerprint::Fingerprint;
 use crate::net::{ByteBudget, InFlight};
-use crate::replica::{CONDITIONS_LEVEL, stamp_fingerprint};
+use crate::replica::CONDITIONS_LEVEL;
 use crate::service::authorizer::audit::AUDIT_TOPIC;
-use crate::service::error::{CallError, PublishError, from_leader};
+use crate::service::error::{CallError, PublishError};
 use crate::service::quotas::throttle::PrepaidQuota;
-use crate::service::{AppendMode, BatchOrigin, RequestConditions, with_deferred_inputs};
-use crate::traces;
+use crate::service::{AppendMode, BatchOrigin, RequestConditions};
 
 /// The permission to publish one request to a topic. It is obtained before the request's body is
 /// read, so that a denied or throttled request takes no memory.
@@ -111,35 +113,50 @@ impl PublishPermit<'_> {
     pub(crate) async fn publish_if(
         self,
         in_flight: &InFlight,
-        mut records: Vec<(Option<u32>, v1::Record)>,
+        records: Vec<(Option<u32>, v1::Record)>,
         conditions: Option<v1::PublishConditions>,
     ) -> Result<Published, PublishError> {
+        let has_key = conditions.as_ref().is_some_and(|it| it.idempotency_key.is_some());
+        let contents = has_key.then(|| Fingerprint::of_records(&records));
+        self.publish_hashed(in_flight, records, conditions, contents, None).await
+    }
+
+    /// Like [`Self::publish_if`], for a caller that has hashed the `contents` that a repeat of the
+    /// idempotency key must have. `time_left` is how long the client waits, if that is known.
+    pub(crate) async fn publish_hashed(
+        self,
+        in_flight: &InFlight,
+        mut records: Vec<(Option<u32>, v1::Record)>,
+        conditions: Option<v1::PublishConditions>,
+        contents: Option<Fingerprint>,
+        time_left: Option<Duration>,
+    ) -> Result<Published, PublishError> {
         let Self { service, principal, topic, deposit } = self;
+        let has_key = conditions.as_ref().is_some_and(|it| it.idempotency_key.is_some());
+        debug_assert_eq!(has_key, contents.is_some());
         let bytes = || records.iter().map(|(_, record)| record.encoded_len() as u64).sum();
         service.quotas.reconcile(deposit, bytes);
         service.authorizer.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
+        service.confirm_missing_topic(topic).await?;
         service.authorizer.authorize_auto_creation(principal, topic)?;
         let required =
             conditions.map(|conditions| RequestConditions { conditions, topic_id: String::new() });
-        if let Some(required) = &required {
+        let required = required.as_ref();
+        if let Some(required) = required {
             service.place_records(topic, required, &mut records).await?;
         }
-        let key = required.as_ref().and_then(|it| it.conditions.idempotency_key.as_deref());
-        let keyed = key.map(|key| (key, Fingerprint::of_records(&records)));
-        let PartitionedBatches { mut batches, record_partitions } =
-            service.partition_records(topic, Compression::None, records, required.as_ref()).await?;
-        if let Some((key, contents)) = keyed {
-            // It covers the whole request, so that every partition detects a change to any record.
-            let fingerprint = contents.in_partitions(&record_partitions);
-            for (_, batch) in &mut batches {
-                *batch = stamp_fingerprint(batch, key, fingerprint).map_err(BrokerError::from)?.0;
-            }
-        }
+        let PartitionedBatches { batches, record_partitions } = service
+            .partition_records(topic, Compression::None, records, required, contents)
+            .await?;
+        let mode = if has_key {
+            RetryMode::IdempotentWrite("the partition's leader")
+        } else {
+            RetryMode::AtMostOnce
+        };
+        let deadline = Some(service.node.deadline(time_left.or(Some(produce_timeout(0)))));
+        let dispatch = Dispatch { in_flight, required, mode, deadline };
         let request = v1::ProduceRequest { topic: topic.to_owned(), ..Default::default() };
-        let acks = service
-            .produce_each(principal, in_flight, &request, batches, required.as_ref())
-            .await?
-            .acks;
+        let acks = service.produce_each(principal, dispatch, &request, batches).await?.acks;
         let is_duplicate = required.is_some() && acks.iter().all(|ack| ack.duplicate);
         let mut next: BTreeMap<u32, i64> =
             acks.into_iter().map(|ack| (ack.partition, ack.base_offset)).collect();
@@ -171,9 +188,20 @@ impl ProduceService {
         {
             self.authorizer.reauthorize(principal, Right::Publish, topic)?;
         }
+        self.confirm_missing_topic(&request.topic).await?;
         self.authorizer.authorize_auto_creation(principal, &request.topic)?;
         let batches = self.take_batches(&mut request, required).await?;
-        self.produce_each(principal, in_flight, &request, batches, required).await
+        let dispatch = Dispatch::at_most_once(in_flight, required);
+        self.produce_each(principal, dispatch, &request, batches).await
+    }
+
+    /// Catches up with the metadata if `topic` is unknown, because it may have been created through
+    /// another node a moment ago.
+    async fn confirm_missing_topic(&self, topic: &str) -> Result<(), BrokerError> {
+        match self.node.topic(topic, "") {
+            Err(BrokerError::UnknownTopic { .. }) => Box::pin(self.node.confirm_metadata()).await,
+            _ => Ok(()),
+        }
     }
 
     /// Authorizes one request that publishes records to `topic`, and waits until the principal's
@@ -192,10 +220,9 @@ impl ProduceService {
     async fn produce_each(
         &self,
         principal: &Principal,
-        in_flight: &InFlight,
+        dispatch: Dispatch<'_>,
         request: &v1::ProduceRequest,
         batches: Vec<(u32, Bytes)>,
-        required: Option<&RequestConditions>,
     ) -> Result<v1::ProduceResponse, CallError> {
         if let Some(topic) = self.node.shared_view().topics.get(&request.topic) {
             let headers = batches.iter().filter_map(|(_, batch)| BatchHeader::read(batch).ok());
@@ -210,65 +237,13 @@ impl ProduceService {
             timeout_ms: request.timeout_ms,
             ..v1::ProduceRequest::default()
         });
-        let outcomes = match required {
+        let requests: Vec<_> = requests.collect();
+        let outcomes = match dispatch.required {
             // Boxed, so that it does not enlarge the future of every request.
-            Some(required) => {
-                Box::pin(self.produce_each_if(in_flight, requests.collect(), required)).await
-            }
-            None => {
-                let produced = requests.map(|one| async move {
-                    let attempt =
-                        || self.produce_at_leader(in_flight, one.clone(), BatchOrigin::Native);
-                    self.node.retry_at_leader(attempt).await
-                });
-                with_deferred_inputs(join_all(produced)).await
-            }
+            Some(required) => Box::pin(self.produce_each_if(dispatch, requests, required)).await,
+            None => self.send_each(dispatch, &requests).await,
         };
-        let mut acks = Vec::new();
-        let mut failed = None;
-        for outcome in outcomes {
-            match outcome {
-                Ok(response) => acks.extend(response.acks),
-                Err(error) => failed = failed.or(Some(error)),
-            }
-        }
-        match failed {
-            None => Ok(v1::ProduceResponse { acks }),
-            Some(error) => {
-                if let CallError::Local(error) = &error {
-                    self.metrics.produce_failed(error.reason());
-                }
-                if acks.is_empty() {
-                    return Err(error);
-                }
-                let why = "some partitions accepted their records and others failed";
-                Err(BrokerError::OutcomeUnknown { why }.into())
-            }
-        }
-    }
-
-    /// Appends one batch to one partition, locally or by forwarding it once.
-    pub(in crate::service) async fn produce_at_leader(
-        &self,
-        in_flight: &InFlight,
-        request: v1::ProduceRequest,
-        origin: BatchOrigin,
-    ) -> Result<v1::ProduceResponse, CallError> {
-        let here =
-            self.produce_here(in_flight, request.clone(), String::new(), origin, AppendMode::Plain);
-        let address = match here.await {
-            Ok(response) => return Ok(response),
-            Err(error) => self.node.forwarding_address(error)?,
-        };
-        match self.calls.forward_produce(&address, request).await {
-            Ok(response) => {
-                for ack in &response.acks {
-                    traces::record_publish_events(ack.append_time_ms, &*self.clock);
-                }
-                Ok(response)
-            }
-            Err(error) => Err(from_leader(error)),
-        }
+        combine(outcomes, |error| self.metrics.produce_failed(error.reason()))
     }
 
     /// Appends a batch that another node has authorized and forwarded, or that holds that node's
@@ -332,8 +307,9 @@ impl ProduceService {
         if let Some(required) = required {
             self.place_records(&request.topic, required, &mut records).await?;
         }
-        let partitioned =
-            self.partition_records(&request.topic, compression.into(), records, required).await;
+        let partitioned = self
+            .partition_records(&request.topic, compression.into(), records, required, None)
+            .await;
         partitioned.map(|it| it.batches).map_err(|rejected| rejected.error)
     }
 }
@@ -342,5 +318,53 @@ impl ProduceService {
     /// Returns in-flight limits for forwarded batches, equal to those of one client connection.
     pub(crate) fn forwarded_in_flight(&self, node: Arc<ByteBudget>) -> InFlight {
         InFlight::new(self.config.limits.in_flight_bytes, node, Arc::clone(&self.metrics))
+    }
+}
+
+/// Returns the result of a request from those of its batches, and passes a local cause of failure
+/// to `count`. The error says that events may have been written if that is true of any batch.
+fn combine(outcomes: Vec<BatchResult>, count: impl FnOnce(&BrokerError)) -> BatchResult {
+    let mut acks = Vec::with_capacity(outcomes.len());
+    let mut errors = Vec::new();
+    for outcome in outcomes {
+        match outcome {
+            Ok(response) => acks.extend(response.acks),
+            Err(error) => errors.push(error),
+        }
+    }
+    if errors.is_empty() {
+        return Ok(v1::ProduceResponse { acks });
+    }
+    let decisive = errors.iter().position(CallError::may_have_been_written).unwrap_or(0);
+    let error = errors.swap_remove(decisive);
+    if let CallError::Local(error) = &error {
+        count(error);
+    }
+    if acks.is_empty() {
+        return Err(error);
+    }
+    let why = match error.reason() {
+        "DISK_FULL" => "some partitions accepted their records, and the disk of another is full",
+        _ => "some partitions accepted their records and others failed",
+    };
+    Err(BrokerError::OutcomeUnknown { why }.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn request_may_have_been_written_if_any_of_its_batches_may() {
+        let stored = || Ok(v1::ProduceResponse { acks: vec![v1::ProduceAck::default()] });
+        let rejected = || Err(BrokerError::NotLeader { leader: None }.into());
+        let lost = || Err(BrokerError::OutcomeUnknown { why: "lost" }.into());
+        for (outcomes, reason) in [
+            (vec![rejected(), rejected()], "NOT_LEADER"),
+            (vec![rejected(), lost()], "OUTCOME_UNKNOWN"),
+            (vec![rejected(), stored()], "OUTCOME_UNKNOWN"),
+        ] {
+            assert_eq!(combine(outcomes, |_| {}).unwrap_err().reason(), reason);
+        }
     }
 }

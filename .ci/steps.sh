@@ -6,6 +6,8 @@ export CARGO_TERM_COLOR=never INSTA_UPDATE=no
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 # Nothing is rebuilt in CI, and the incremental cache makes the first build slower.
 [ "${CI:-}" != true ] || export CARGO_INCREMENTAL=0
+# Maven exits before the optimising compiler pays off.
+export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1}
 # The scripts run the tests' own build, in which assertions are on.
 export PROFILE=${PROFILE:-debug}
 if [ -z "${HIGHWATER_TEST_DATA:-}" ] && [ -d ../shared/data ]; then
@@ -54,7 +56,7 @@ declare -A paths=(
     [libraries]="$broker_paths client/ cli/ docs/guides/ examples/shop/"
     [kafka]=$broker_paths
     [http]="$web_paths deploy/nginx/"
-    [typescript]="$web_paths eslint.config.mjs client/typescript/ examples/shop/shipping/"
+    [typescript]="$web_paths eslint.config.mjs proto/protos/highwater/pubsub/ client/typescript/ examples/shop/shipping/"
     [console]=$web_paths
     [packages]='cli/ deploy/ docs/ broker/server/src/config broker/server/src/http broker/core/src/metrics'
     [portable]="$broker_paths cli/"
@@ -142,10 +144,7 @@ step_scripts() {
     local -A typed=()
     if ! cmp -s .ci/requirements.txt "$venv/requirements.txt"; then
         [ "${CI:-}" = true ] || [ -d "$venv" ] || skip 'the linters are not installed: run CI=true .ci/run scripts once'
-        python3 -m venv "$venv" &&
-            "$venv/bin/pip" install --quiet --disable-pip-version-check -r .ci/requirements.txt ||
-            skip 'the linters cannot be installed from here'
-        cp .ci/requirements.txt "$venv"
+        (source scripts/lib.sh && python_environment "$venv" .ci/requirements.txt)
     fi
     while read -r file; do
         [ -f "$file" ] || continue
@@ -173,7 +172,8 @@ step_scripts() {
     done
 }
 
-# eslint on all JavaScript and TypeScript, and tsc on the programs that use generated clients.
+# eslint on all JavaScript and TypeScript, buf lint on the publish/subscribe API, and tsc on the
+# programs that use generated clients.
 step_typescript() { scripts/http/clients --lint; }
 
 # The documentation has no warning, and the libraries are compatible with every release.
@@ -361,7 +361,7 @@ step_chaos() {
 # All features at once, checked against a ledger.
 step_combined() {
     local rounds=evolve_schema+add_partitions+change_permissions+read_errors+no_permission,change_filter+restore,clock_ahead
-    [ "$tier" != full ] || rounds+=,recover_tiered+migrate+roll_back_source,copy_cluster+copy_starts_first,change_filter+switch_over,change_filter+fail_over
+    [ "$tier" != full ] || rounds+=,reset_connections+recover_tiered+migrate+roll_back_source,copy_cluster+copy_starts_first,change_filter+switch_over,change_filter+fail_over
     NO_BUILD=1 scripts/chaos --clients combined --seed 1 --steps "$rounds"
 }
 

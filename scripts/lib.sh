@@ -53,13 +53,29 @@ need_promtool() {
     fi
 }
 
+# Puts grpcurl on the PATH. Compiling it takes minutes, so conda-forge's build is preferred.
+need_grpcurl() {
+    local version=1.9.3 tools=${CARGO_TARGET_DIR:-$root/target}/tools/grpcurl
+    PATH=$tools/bin:$PATH
+    [ ! -x "$tools/bin/grpcurl" ] || return 0
+    micromamba create --quiet --yes --prefix "$tools" --no-deps --override-channels \
+        --channel conda-forge "grpcurl=$version" >/dev/null 2>&1 ||
+        GOBIN=$tools/bin go install "github.com/fullstorydev/grpcurl/cmd/grpcurl@v$version" ||
+        skip 'cannot install grpcurl: that needs micromamba or Go'
+}
+
 # Creates or updates the virtual environment $1 with the requirements in file $2.
 python_environment() {
+    local pip=(python3 -m pip --python "$1/bin/python")
     if cmp -s "$2" "$1/requirements.txt"; then return; fi
     need python3 python3
-    python3 -m venv "$1" 2>/dev/null || { apt update && apt install -y python3-venv && python3 -m venv "$1"; } ||
-        skip 'cannot create a virtual environment: install the package python3-venv'
-    "$1/bin/pip" install --quiet --disable-pip-version-check -r "$2" || skip "cannot install $2"
+    # Giving an environment its own pip takes seconds, so the machine's is used if it has `--python`.
+    if ! { python3 -m venv --without-pip "$1" && "${pip[@]}" --version; } >/dev/null 2>&1; then
+        python3 -m venv "$1" 2>/dev/null || { apt update && apt install -y python3-venv && python3 -m venv "$1"; } ||
+            skip 'cannot create a virtual environment: install the package python3-venv'
+        pip=("$1/bin/pip")
+    fi
+    "${pip[@]}" install --quiet --disable-pip-version-check -r "$2" || skip "cannot install $2"
     cp "$2" "$1/requirements.txt"
 }
 

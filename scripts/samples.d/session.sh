@@ -8,7 +8,7 @@ unset http_proxy https_proxy HTTP_PROXY HTTPS_PROXY
 export HIGHWATER_CLI_CONFIG=$PWD/cli.toml PATH=$ROOT/scripts/samples.d/bin:$CLIENTS/bin:$PATH GOPROXY=off
 mkdir target
 ln -s "$BIN" target/quick
-ln -s "$ROOT/scripts" "$CLIENTS/node/node_modules" .
+ln -s "$ROOT"/{examples,scripts} "$CLIENTS/node/node_modules" .
 
 # Records that the sample at location $1 is running, and gives it a log file.
 begin_sample() {
@@ -23,6 +23,13 @@ expect_output() {
         [ "$SECONDS" -lt "$deadline" ] || { echo "expected output: $1" >>"$sample_log"; return 1; }
         sleep 0.1
     done
+}
+
+# Waits for the text $1, and then stops the newest background job, as a reader would with Ctrl-C.
+interrupt_after() {
+    expect_output "$1"
+    kill -- "-$(jobs -p %%)"
+    wait %% || true
 }
 
 # Stops every background job, including the README's broker, and waits for their processes to exit.

@@ -1,0 +1,187 @@
+"""Runs the Go and Java examples through a TCP balancer while one node freezes and another dies.
+
+Usage: failover.py BUILT_EXAMPLES WORK. HIGHWATER_SERVERS has the addresses of three nodes, and
+WORK/nodeN.pid their process IDs. The programs' logs go to WORK.
+"""
+
+import asyncio
+import contextlib
+import json
+import os
+import signal
+import sys
+import time
+from asyncio import StreamReader, StreamWriter
+from asyncio.subprocess import PIPE, Process
+from collections.abc import Callable
+from pathlib import Path
+
+EXAMPLES, WORK = map(Path, sys.argv[1:])
+ADDRESSES = dict(enumerate(os.environ["HIGHWATER_SERVERS"].split(","), 1))
+LANGUAGES = ("go", "java")
+TOPIC = "orders"
+EVENTS_PER_PHASE = 10
+WAIT_S_MAX = 180
+
+
+async def copy(source: StreamReader, target: StreamWriter) -> None:
+    with contextlib.closing(target), contextlib.suppress(OSError):
+        while data := await source.read(65536):
+            target.write(data)
+            await target.drain()
+
+
+class Program:
+    """A publisher or subscriber, which reaches the cluster only through its own balancer port."""
+
+    process: Process
+
+    def __init__(self, language: str, role: str) -> None:
+        self.language, self.role = language, role
+        self.name = f"{language}-{role}"
+        # The nodes of its next connections. The last one gets all further connections.
+        self.route = [1]
+
+    async def relay(self, reader: StreamReader, writer: StreamWriter) -> None:
+        node = self.route.pop(0) if len(self.route) > 1 else self.route[0]
+        with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
+            host, port = ADDRESSES[node].split(":")
+            from_node, to_node = await asyncio.open_connection(host, port)
+            await asyncio.gather(copy(reader, to_node), copy(from_node, writer))
+
+    async def start(self) -> None:
+        balancer = await asyncio.start_server(self.relay, "127.0.0.1", 0)
+        address = f"127.0.0.1:{balancer.sockets[0].getsockname()[1]}"
+        command = {
+            "go": [f"{EXAMPLES}/go/bin/{self.role}"],
+            "java": ["java", "-cp", f"{EXAMPLES}/java/target/*", f"example.{self.role.title()}"],
+        }[self.language]
+        with self.file("out").open("w") as output, self.file("log").open("w") as log:
+            # The language is the publisher's key, and the subscription's name.
+            self.process = await asyncio.create_subprocess_exec(
+                *command, address, TOPIC, self.language, stdin=PIPE, stdout=output, stderr=log
+            )
+
+    def file(self, extension: str) -> Path:
+        return WORK / f"{self.name}.{extension}"
+
+    def output(self) -> list[str]:
+        return self.file("out").read_text().split("\n")[:-1]
+
+
+async def cli(*arguments: str, check: bool = True) -> str:
+    command = ["broker-cli", "--timeout", f"{WAIT_S_MAX}s", *arguments]
+    process = await asyncio.create_subprocess_exec(*command, stdout=PIPE, stderr=PIPE)
+    output, errors = await process.communicate()
+    assert process.returncode == 0 or not check, f"{' '.join(command)} failed: {errors.decode()}"
+    return output.decode()
+
+
+def signal_node(node: int, number: signal.Signals) -> None:
+    os.kill(int((WORK / f"node{node}.pid").read_text()), number)
+
+
+class Scenario:
+    """Both publishers, both subscribers, and the events that were handed to the publishers."""
+
+    def __init__(self) -> None:
+        self.publishers = [Program(language, "publisher") for language in LANGUAGES]
+        self.subscribers = [Program(language, "subscriber") for language in LANGUAGES]
+        self.programs = self.publishers + self.subscribers
+        self.count = 0
+
+    def route(self, *nodes: int) -> None:
+        for program in self.programs:
+            program.route = list(nodes)
+
+    def publish(self) -> None:
+        numbers = range(self.count, self.count + EVENTS_PER_PHASE)
+        self.count = numbers.stop
+        for publisher in self.publishers:
+            assert publisher.process.stdin
+            publisher.process.stdin.write("".join(f"{number}\n" for number in numbers).encode())
+
+    def is_complete(self, events: list[str]) -> bool:
+        """Returns whether these are all events, each once and in the order of its key."""
+        expected = [f"{key} {number}" for key in LANGUAGES for number in range(self.count)]
+        return sorted(events, key=lambda event: event.split()[0]) == expected
+
+    async def until(self, what: str, is_done: Callable[[], bool]) -> None:
+        start = time.monotonic()
+        while not is_done():
+            for program in self.programs:
+                assert program.process.returncode is None, f"{program.name} exited"
+            assert time.monotonic() < start + WAIT_S_MAX, f"timed out: {what}"
+            await asyncio.sleep(0.1)
+        print(f"          {what}, after {time.monotonic() - start:.0f} s", flush=True)
+
+    def is_delivered(self) -> bool:
+        # A subscriber may get an event again, so only its first deliveries count.
+        received = [list(dict.fromkeys(program.output())) for program in self.subscribers]
+        confirmed = [len(program.output()) == self.count for program in self.publishers]
+        return all(confirmed) and all(map(self.is_complete, received))
+
+    async def await_acknowledgements(self, subscription: str) -> None:
+        deadline = time.monotonic() + WAIT_S_MAX
+        while True:
+            # It can fail while a partition has no leader.
+            queue = await cli("queue", "describe", subscription, "-o", "json", check=False)
+            partitions = json.loads(queue or "{}").get("partitions", [])
+            total = sum(partition.get("acknowledged") or 0 for partition in partitions)
+            if total == self.count * len(self.publishers):
+                return
+            assert time.monotonic() < deadline, f"{subscription} acknowledged {total} events"
+            await asyncio.sleep(0.5)
+
+    async def run(self) -> None:
+        self.publish()
+        await self.until("delivered through node 1", self.is_delivered)
+
+        # The kernel still accepts connections for a frozen node, so each program gets one more.
+        self.route(1, 2)
+        signal_node(1, signal.SIGSTOP)
+        self.publish()
+        await self.until("delivered with node 1 frozen", self.is_delivered)
+        # It now reads the publishers' first attempts, which must not be stored again.
+        signal_node(1, signal.SIGCONT)
+        await cli("cluster", "health", "--wait")
+
+        self.route(2, 3)
+        self.publish()
+        await asyncio.sleep(0.02)  # Lets some of the requests start.
+        signal_node(2, signal.SIGKILL)
+        self.publish()
+        await self.until("delivered with node 2 killed", self.is_delivered)
+
+        for subscription in LANGUAGES:
+            await self.await_acknowledgements(subscription)
+        stored = (await cli("consume", TOPIC, "-f", r"%k %v\n")).splitlines()
+        assert self.is_complete(stored), f"the topic holds {stored}"
+
+        # An error that no retry can fix ends each program.
+        await cli("topic", "delete", TOPIC, "--yes")
+        self.publish()
+        for program in self.programs:
+            status = await asyncio.wait_for(program.process.wait(), WAIT_S_MAX)
+            assert status == 1, f"{program.name} exited with {status} after its topic was deleted"
+
+
+async def main() -> None:
+    await cli("topic", "create", TOPIC, "--partitions", "3")
+    scenario = Scenario()
+    async with contextlib.AsyncExitStack() as cleanup:
+        for program in scenario.programs:
+            await program.start()
+            cleanup.push_async_callback(stop, program)
+        await scenario.run()
+
+
+async def stop(program: Program) -> None:
+    """Kills the program and prints the end of its log, unless it has exited."""
+    if program.process.returncode is None:
+        program.process.kill()
+        await program.process.wait()
+        print(f"--- {program.name}\n{program.file('log').read_text()[-1000:]}", file=sys.stderr)
+
+
+asyncio.run(main())

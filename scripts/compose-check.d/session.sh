@@ -105,6 +105,16 @@ readme() {
     while read -r -u 3 command; do eval "$command" || return; done 3< <(grep -E "^(echo .*)?$1" "$ROOT/README.md")
 }
 
+grpcurl() { command grpcurl -max-time 60 "$@"; }
+
+# The quick start over gRPC. Its subscriber does not exit, so only its first event is awaited.
+check_quick_start() {
+    readme 'curl .*/v1/topics$' >/dev/null
+    readme 'pubsub\(\)'
+    prints positions readme 'pubsub Publish'
+    grep -q customer-7 <(readme 'pubsub Subscribe' 2>subscriber.log || true)
+}
+
 # Every node publishes to and reads from a partition of each node.
 check_cli_in_containers() {
     local node partition
@@ -137,7 +147,8 @@ plain() {
     start node{1,2,3}
     broker-cli --timeout 90s cluster health --wait >/dev/null
     check_first_screen
-    prints customer-7 readme 'curl '
+    check_quick_start
+    prints customer-7 readme 'curl .*/events'
     prints '{"order": 2}' readme 'docker compose exec'
     check_cli_in_containers
     prints node3 broker-cli --server localhost:7430 --timeout 60s consume spread

@@ -33,7 +33,7 @@ plan_combined() {
     [[ $steps != ?*upgrade* ]] || die 'upgrade can only be the first step'
     [ -z "$steps" ] || [ -n "$minutes$rounds" ] || rounds=${#plan[@]}
     [[ ${rate:=9} =~ ^[1-9][0-9]*$ ]] || die "--rate needs a positive number, not '$rate'"
-    partitions=3 topics=(orders accounts shipments profiles clicks)
+    partitions=3 topics=(orders accounts shipments profiles clicks tracking)
 }
 
 install_combined() {
@@ -150,14 +150,18 @@ start_combined() {
     export HIGHWATER__TOPICS__RETENTION_CHECK_MS=1000 HIGHWATER__KAFKA__FIRST_REBALANCE_MS=500
     export HIGHWATER__TOPICS__DEFAULT_REPLICATION_FACTOR=$replicas HIGHWATER__GROUPS__OFFSETS_PARTITIONS=$partitions
     export HIGHWATER__TRANSACTIONS__PARTITIONS=$partitions HIGHWATER__SCHEDULES__PARTITIONS=$partitions
-    mkdir "$folder" "$work/tls"
+    mkdir "$folder" "$work/tls" "$work/stubs"
     make_certificate "$work/tls/ca"
     start_store
     configure_store "${previous_bin:-$bin}"
     configure_mirrors "${previous_bin:-$bin}"
     for node in "${nodes[@]}"; do equip_node "$node"; done
+    "$library_python" -m grpc_tools.protoc -I "$root/proto/protos/highwater/pubsub/v1" \
+        --python_out="$work/stubs" --grpc_python_out="$work/stubs" pubsub.proto || die 'cannot generate the stubs'
     mkfifo "$work/commands" "$work/responses"
-    LIBRARY_PYTHON=$library_python PYTHONPATH=$chaos_sources "${client[@]}" "$chaos_installed/python/bin/python" -B -m combined \
+    # The workload's children never use its gRPC channels, which must not pause for each fork.
+    LIBRARY_PYTHON=$library_python PYTHONPATH=$chaos_sources:$work/stubs GRPC_ENABLE_FORK_SUPPORT=0 \
+        "${client[@]}" "$chaos_installed/python/bin/python" -B -m combined \
         "$bin/broker-cli" "$folder" "$promtool" "$seed" "$rate" "$deadline_s" \
         2> >(tee "$folder/verdict" >&2) <"$work/commands" >"$work/responses" &
     workload_pid=$!

@@ -7,7 +7,7 @@
 operations=(back_up restore fail_over grow shrink change_settings change_permissions evolve_schema
     add_partitions kill_workers fill_disk clock_behind clock_ahead start_ahead store_down store_hangs
     read_errors no_permission switch_over migrate roll_back_source copy_cluster copy_starts_first
-    recover_tiered change_filter)
+    recover_tiered change_filter reset_connections)
 
 # Sets `choice` to one of the arguments.
 choose() { shift $((RANDOM % $#)); choice=$1; }
@@ -201,13 +201,23 @@ kill_workers() {
     workload kill_workers
 }
 
+reset_connections() {
+    local left
+    say "  the proxy resets its connections ten times"
+    for ((left = 10; left > 0; left--)); do
+        workload operate reset_connections
+        sleep "0.$((1 + RANDOM % 5))"
+    done
+}
+
 # --- machines
 
 fill_disk() {
     local node filler writer
     pick node
     say "  the disk of node $node is full"
-    lead_on "$node" orders clicks
+    lead_on "$node" orders clicks tracking
+    workload operate expect_full_disk
     filler=$work/node$node/filler
     : >"$filler"
     # Keeps taking the space that retention frees. ext4 keeps what a failed fallocate has allocated.

@@ -103,6 +103,10 @@ class Feature:
     def on_resume(self) -> None:
         """Called at the start of each round, before the producers run."""
 
+    def on_stop(self) -> None:
+        """Called when all clients have stopped, which may continue on another cluster."""
+        self.client.disconnect()
+
     def on_backup(self) -> None:
         """Called when a backup has finished, or a standby has received its last event."""
 

@@ -28,13 +28,15 @@ from .verification import (
 
 # Retention and compaction delete their records at different times in the two clusters.
 UNEQUAL_TOPICS = ("clicks", "profiles")
+# The queues whose workers reject events.
+LETTER_QUEUES = ("shipping", "tracking")
 CLI_EXIT_FAILED = 1
 
 logger = logging.getLogger(__name__)
 
 
 def read_waiting(client: Client) -> Contents:
-    queues = (it for it in client.query("queue", "list") if it["name"] == "shipping")
+    queues = (it for it in client.query("queue", "list") if it["name"] in LETTER_QUEUES)
     return Contents(
         letters={
             Letter(queue["name"], it["partition"], it["offset"])

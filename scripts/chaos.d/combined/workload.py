@@ -29,6 +29,7 @@ from .returns import Returns
 from .schedules import Reminders, Renewals, Ticks
 from .shipping import Shipping
 from .tasks import Process, Task
+from .tracking import Tracking
 from .vault import Vault
 
 POLL_INTERVAL_S = 0.25
@@ -68,6 +69,7 @@ class Workload:
             Priority(cluster, seed),
             PythonParcels(cluster, seed),
             TypeScriptParcels(cluster, seed),
+            Tracking(cluster, seed),
             Reminders(cluster, seed),
             Renewals(cluster, seed),
             Ticks(cluster, seed),
@@ -128,7 +130,7 @@ class Workload:
     def stop(self) -> None:
         self._stop(self.tasks)
         for it in self.features:
-            it.client.disconnect()
+            it.on_stop()
 
     def drain(self) -> None:
         """Stops the clients once the workers have finished. Dead letters keep waiting."""

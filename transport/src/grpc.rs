@@ -46,6 +46,9 @@ pub const EXCHANGE: &str = "/highwater.internal.v1.RaftTransportService/Exchange
 const PIECE_BYTES_MIN: usize = 4 << 10;
 /// Ready messages are coalesced up to this size.
 const COALESCE_BYTES: usize = 32 << 10;
+/// A server frees a buffer that has held this much when its stream becomes idle. It may have
+/// thousands of streams, and each would otherwise keep the memory of its largest response.
+const RETAINED_BYTES_MAX: usize = 8 << 10;
 /// Size of the prefix of each message: the compression flag and the length.
 const HEADER_BYTES: usize = 5;
 const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
@@ -57,6 +60,8 @@ struct EncodeBuffer {
     finished_bytes: usize,
     /// The open buffer, which follows `finished`.
     current: BytesMut,
+    /// Whether `current` has grown beyond [`RETAINED_BYTES_MAX`].
+    is_large: bool,
 }
 
 impl EncodeBuffer {
@@ -77,6 +82,7 @@ impl EncodeBuffer {
     fn end_piece(&mut self) {
         if !self.current.is_empty() {
             self.finished_bytes += self.current.len();
+            self.is_large |= self.current.len() > RETAINED_BYTES_MAX;
             self.finished.push_back(self.current.split().freeze());
         }
     }
@@ -171,6 +177,9 @@ where
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
         if this.messages.is_some() {
+            if this.is_server && this.pieces.is_large {
+                this.pieces = EncodeBuffer::default();
+            }
             return Poll::Pending;
         }
         let end = match this.outcome.take() {

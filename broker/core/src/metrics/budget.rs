@@ -30,7 +30,8 @@ impl BudgetSeries {
 
 impl Metrics {
     /// Counts `bytes` as reserved for a reader until the guard is dropped.
-    pub(crate) fn reader_memory_reserved(&self, bytes: usize) -> GaugeGuard {
+    #[doc(hidden)]
+    pub fn reader_memory_reserved(&self, bytes: usize) -> GaugeGuard {
         GaugeGuard::add(&self.budget.reserved_bytes, i64::try_from(bytes).unwrap_or(i64::MAX))
     }
 

@@ -1,22 +1,14 @@
 //! Parses and formats positions in a topic: `start`, `end`, an offset, `@TIME`, or a cursor.
 
-use std::fmt::Write;
-
 use highwater_proto::timestamp;
 use highwater_proto::v1::Position;
 use highwater_proto::v1::position::{At, End, Start};
 
 use super::http_error::HttpError;
-use crate::service::{Cursor, LogPosition};
+use crate::service::{Cursor, StartPosition};
 
-/// The position at which to start reading.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum StartPosition {
-    /// One position that applies to every partition.
-    At(Position),
-    /// An offset per partition, from an event's id or a page's `next`.
-    Cursor(Cursor),
-}
+/// The longest cursor that a request head has room for, besides its other headers.
+const CURSOR_BYTES_MAX: usize = 60 << 10;
 
 fn at(at: At) -> Position {
     Position { at: Some(at) }
@@ -47,7 +39,13 @@ pub(super) fn parse_start(
     if let Some(position) = parse_position("from", text, now_ms)? {
         return Ok(StartPosition::At(position));
     }
-    parse_cursor(topic, text).map(StartPosition::Cursor).ok_or_else(|| {
+    Cursor::parse(topic, text).map(StartPosition::Cursor).ok_or_else(|| {
+        if Cursor::resembles(text) {
+            return HttpError::invalid(
+                "from",
+                "is not a valid cursor: pass its whole text, unchanged",
+            );
+        }
         let why = format!(
             "'{text}' is not start, end, an offset, @TIME or a cursor from an earlier response"
         );
@@ -86,50 +84,17 @@ pub(super) fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     })
 }
 
-/// A cursor as URL-safe text: `ID.17.0` for all partitions, `ID.p2.17` for partition 2 alone. An
-/// offset whose leader epoch is known is written `17e3`.
-pub(super) fn format_cursor(cursor: &Cursor) -> String {
-    let mut text = cursor.topic_id.clone();
-    for (partition, offset) in &cursor.next {
-        // Writing to a string cannot fail.
-        let _ = match cursor.covers_all_partitions {
-            true => write!(text, ".{offset}"),
-            false => write!(text, ".p{partition}.{offset}"),
-        };
-        if let Some(epoch) = cursor.epochs.get(partition) {
-            let _ = write!(text, "e{epoch}");
-        }
+/// Rejects a cursor that the client could not send back in a URL or a header.
+pub(super) fn check_cursor_fits(text: &str) -> Result<(), HttpError> {
+    if text.len() <= CURSOR_BYTES_MAX {
+        return Ok(());
     }
-    text
-}
-
-/// Parses a cursor in the format of [`format_cursor`].
-pub(super) fn parse_cursor(topic: &str, text: &str) -> Option<Cursor> {
-    let (topic_id, rest) = text.split_once('.')?;
-    let one = rest.strip_prefix('p');
-    let mut cursor = Cursor::new(topic, topic_id, one.is_none());
-    match one {
-        Some(one) => {
-            let (partition, position) = one.split_once('.')?;
-            cursor.set(partition.parse().ok()?, log_position(position)?);
-        }
-        None => {
-            for (position, partition) in rest.split('.').zip(0..) {
-                cursor.set(partition, log_position(position)?);
-            }
-        }
-    }
-    let is_id = !topic_id.is_empty()
-        && topic_id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    is_id.then_some(cursor)
-}
-
-fn log_position(text: &str) -> Option<LogPosition> {
-    let (offset, epoch) = match text.split_once('e') {
-        Some((offset, epoch)) => (offset, Some(epoch.parse().ok()?)),
-        None => (text, None),
-    };
-    Some(LogPosition { offset: offset.parse().ok().filter(|offset| *offset >= 0)?, epoch })
+    let why = format!(
+        "is required: the cursor of all partitions has {} bytes, and the limit of a cursor in a \
+         request head is {CURSOR_BYTES_MAX}; specify one, read pages as a 'group', or use gRPC",
+        text.len()
+    );
+    Err(HttpError::invalid("partition", why))
 }
 
 #[cfg(test)]
@@ -137,36 +102,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cursors_round_trip_with_and_without_epochs() {
-        for (text, offset, epoch) in [
-            ("5b0c-9.17.0.99", 99, None),
-            ("5b0c-9.p2.5", 5, None),
-            ("5b0c-9.17e1.0.99e1002", 99, Some(1_002)),
-            ("5b0c-9.p2.5e3", 5, Some(3)),
-        ] {
-            let parsed = parse_cursor("orders", text).unwrap();
-            assert_eq!(parsed.position(2), LogPosition { offset, epoch }, "{text}");
-            assert_eq!(format_cursor(&parsed), text);
-        }
-        for invalid in [
-            "",
-            ".",
-            "id",
-            "id.",
-            "id.x",
-            "id.-1",
-            "id.p",
-            "id.p1",
-            "id.p1.2.3",
-            "a b.1",
-            "id.1..2",
-            "id.1e",
-            "id.e1",
-            "id.1e-1",
-            "id.1e2e3",
-        ] {
-            assert_eq!(parse_cursor("orders", invalid), None, "{invalid}");
-        }
+    fn cursor_that_exceeds_a_request_head_is_rejected_with_the_limit() {
+        assert!(check_cursor_fits(&"c".repeat(CURSOR_BYTES_MAX)).is_ok());
+        let error = check_cursor_fits(&"c".repeat(CURSOR_BYTES_MAX + 1)).unwrap_err();
+        assert_eq!(error.field(), Some("partition"));
     }
 
     #[test]

@@ -18,7 +18,6 @@ use super::Web;
 use super::caller::Caller;
 use super::http_error::HttpError;
 use super::json;
-use super::positions::format_cursor;
 use super::views::{
     EventFormat, EventView, HeldView, HoldView, JSON_EXPANSION_MAX, OffsetJumpView,
 };
@@ -27,8 +26,7 @@ use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
 use crate::net::wait_until_set;
 use crate::service::{
-    CHUNK_BYTES_DEFAULT, CallError, Cursor, DecodedChunk, DecodedRecord, LogPosition,
-    PartitionSlice, SchemaDecoder, Service, Tail,
+    CallError, Cursor, DecodedChunk, DecodedRecord, PartitionSlice, SchemaDecoder, Service, Tail,
 };
 
 /// The header in which a reconnecting client sends the id of its last event.
@@ -36,6 +34,8 @@ pub(super) const LAST_EVENT_ID: &str = "last-event-id";
 
 /// The JSON size up to which a record needs no reservation.
 const UNRESERVED_JSON_BYTES_MAX: usize = 2 * UNRESERVED_BYTES_MAX;
+/// The records that a stream takes at a time.
+const SLICE_BYTES: usize = 64 << 10;
 /// How soon a stream reports its position after it has skipped records that do not match.
 const POSITION_DELAY: Duration = Duration::from_secs(1);
 /// Makes nginx pass each event on at once, instead of filling a buffer first.
@@ -51,7 +51,7 @@ impl Web {
         filter: Filter,
         format: EventFormat,
     ) -> Result<Response, HttpError> {
-        let first = Event::default().id(format_cursor(&cursor));
+        let first = Event::default().id(cursor.to_text());
         let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
         let topic = cursor.topic.clone();
         let revoked = async move {
@@ -62,13 +62,12 @@ impl Web {
             Some(with_json_data(Event::default().event("held"), &view))
         });
         let event_stream = Box::new(EventStream {
-            tail: self.service.cursors().tail(&caller.principal, cursor.clone()).await?,
+            tail: self.service.cursors().tail(&caller.principal, cursor).await?,
             service: Arc::clone(&self.service),
             principal: caller.principal.clone(),
             decoder,
             filter,
             format,
-            sent: cursor,
             position_due_at: None,
             unsent: PendingRecords::default(),
             json_memory: Reservation::default(),
@@ -139,12 +138,11 @@ impl Web {
 struct EventStream {
     service: Arc<Service>,
     principal: Principal,
+    /// Its cursor is the position after the last event.
     tail: Tail,
     decoder: SchemaDecoder,
     filter: Filter,
     format: EventFormat,
-    /// The position after the last event.
-    sent: Cursor,
     /// When to send an event with only an id, so that a client which reconnects does not have the
     /// skipped records scanned again. `None` if none were skipped since the last event.
     position_due_at: Option<Duration>,
@@ -158,11 +156,10 @@ struct EventStream {
 #[derive(Default)]
 struct PendingRecords {
     partition: u32,
-    epoch: Option<u64>,
     decoded: DecodedChunk,
     /// The records that follow `decoded`.
     records: VecDeque<v1::FetchedRecord>,
-    _memory: Reservation,
+    _memory: Option<Arc<Reservation>>,
 }
 
 impl EventStream {
@@ -178,80 +175,69 @@ impl EventStream {
                     .get_or_insert_with(|| self.service.clock.monotonic() + POSITION_DELAY);
             }
             self.unsent = PendingRecords::default();
+            self.tail.advance_to(None);
             let Some(slice) = self.next_slice().await? else {
                 self.position_due_at = None;
-                return Ok(Event::default().id(format_cursor(self.tail.cursor())));
+                return Ok(Event::default().id(self.tail.cursor().to_text()));
             };
             let PartitionSlice { partition, from, records, next, is_gap: is_lost, memory, .. } =
                 slice;
-            self.sent.clone_from(self.tail.cursor());
             if is_lost {
+                self.tail.advance_to(None);
                 let lost = OffsetJumpView { partition, from, to: next.offset };
                 return Ok(with_json_data(
-                    Event::default().event("reset").id(format_cursor(&self.sent)),
+                    Event::default().event("reset").id(self.tail.cursor().to_text()),
                     &lost,
                 ));
             }
-            let (epoch, decoded, records) = (next.epoch, DecodedChunk::default(), records.into());
-            self.unsent = PendingRecords { partition, epoch, decoded, records, _memory: memory };
+            let (decoded, records) = (DecodedChunk::default(), records.into());
+            self.unsent = PendingRecords { partition, decoded, records, _memory: memory };
         }
     }
 
     /// Returns the next record of the current slice.
     async fn next_decoded(&mut self) -> Result<Option<DecodedRecord>, CallError> {
-        let Self { service, principal, decoder, sent, unsent, .. } = self;
+        let Self { service, principal, decoder, tail, unsent, .. } = self;
         while unsent.decoded.records.is_empty() && !unsent.records.is_empty() {
             unsent.decoded = DecodedChunk::default();
-            let (topic, records) = (&sent.topic, &mut unsent.records);
-            let chunk = service.schemas().decode_chunk(
-                principal,
-                decoder,
-                topic,
-                records,
-                CHUNK_BYTES_DEFAULT,
-            );
-            match chunk.await {
-                Err(BrokerError::Overloaded { .. }) => {}
-                chunk => unsent.decoded = chunk?,
-            }
+            let (topic, records) = (&tail.cursor().topic, &mut unsent.records);
+            unsent.decoded = service.cursors().decode(principal, decoder, topic, records).await?;
         }
         Ok(unsent.decoded.records.pop_front())
     }
 
     /// Waits for the next slice. Returns `None` if the position is due first.
     async fn next_slice(&mut self) -> Result<Option<PartitionSlice>, CallError> {
-        let Some(due_at) = self.position_due_at else { return self.tail.next().await.map(Some) };
+        let Some(due_at) = self.position_due_at else {
+            return self.tail.next(SLICE_BYTES).await.map(Some);
+        };
         // A long run of skipped records must not keep this thread from its other connections.
         tokio::task::yield_now().await;
         let left = due_at.saturating_sub(self.service.clock.monotonic());
         if left.is_zero() {
             return Ok(None);
         }
-        tokio::time::timeout(left, self.tail.next()).await.ok().transpose()
+        tokio::time::timeout(left, self.tail.next(SLICE_BYTES)).await.ok().transpose()
     }
 
     async fn event(&mut self, record: &DecodedRecord) -> Result<Event, CallError> {
-        let PendingRecords { partition, epoch, .. } = self.unsent;
         // Resume after trailing markers, so that their deletion is not reported as lost events.
-        let offset = match self.unsent.decoded.records.len() + self.unsent.records.len() {
-            0 => self.tail.cursor().position(partition).offset,
-            _ => record.stored.offset + 1,
-        };
-        self.sent.set(partition, LogPosition { offset, epoch });
-        let topic = &self.sent.topic;
-        let view = EventView::new(self.format, &self.sent, partition, record);
+        let is_last = self.unsent.decoded.records.is_empty() && self.unsent.records.is_empty();
+        self.tail.advance_to((!is_last).then_some(record.stored.offset + 1));
+        let cursor = self.tail.cursor();
+        let view = EventView::new(self.format, cursor, self.unsent.partition, record);
         if record.memory_bytes() * JSON_EXPANSION_MAX <= UNRESERVED_JSON_BYTES_MAX {
-            return Ok(with_json_data(Event::default(), &view).id(format_cursor(&self.sent)));
+            return Ok(with_json_data(Event::default(), &view).id(cursor.to_text()));
         }
         let budget = &self.service.read_limits.json;
         let (text, memory) = loop {
-            match json::render(budget, topic, &view, UNRESERVED_JSON_BYTES_MAX).await {
+            match json::render(budget, &cursor.topic, &view, UNRESERVED_JSON_BYTES_MAX).await {
                 Err(BrokerError::Overloaded { .. }) => {}
                 rendered => break rendered?,
             }
         };
         self.json_memory = memory;
-        Ok(with_data(Event::default(), text).id(format_cursor(&self.sent)))
+        Ok(with_data(Event::default(), text).id(cursor.to_text()))
     }
 }
 

@@ -282,6 +282,9 @@ pub(super) struct PageView<'a> {
     /// continue with `wait`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) held_by: Vec<HoldView<'a>>,
+    /// Partitions that cannot be read at the moment. Their events follow on a later page.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) unavailable: Vec<u32>,
 }
 
 /// The data of a stream's `held` event. The list is empty once the transactions have ended.

@@ -60,10 +60,17 @@ async fn group_that_started_at_the_end_misses_nothing_in_added_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn existing_cursor_may_exceed_the_partition_limit_for_new_cursors() {
+async fn cursor_becomes_compact_when_its_topic_exceeds_256_partitions() {
     let site = site_with_one_partition().await;
     let next = site.page_of(EVENTS).await["next"].as_str().unwrap().to_owned();
     site.broker.clients().grow_topic("orders", 257).await;
     site.broker.clients().publish("orders", 256, &["new"]).await;
     assert_eq!(site.page_of(&format!("{EVENTS}?from={next}")).await["events"][0]["value"], "new");
+
+    let page = site.page_of(EVENTS).await;
+    assert_eq!(page["events"][0]["value"], "new");
+    let compact = page["next"].as_str().unwrap();
+    assert!(compact.len() < 257, "{compact}");
+    site.broker.clients().publish("orders", 7, &["later"]).await;
+    assert_eq!(site.follow(EVENTS, compact).await.event().await.1, "later");
 }

@@ -240,33 +240,55 @@ fn corrupt_batch(base_offset: u64, error: &BatchError) -> StopReason {
     StopReason::Failed(BrokerError::Internal(message))
 }
 
+/// The size of a record's key, value and headers.
+pub(in crate::service) fn payload_bytes(record: &v1::FetchedRecord) -> usize {
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let header = |it: &v1::Header| it.key.len() + length(&it.value);
+    length(&record.key) + length(&record.value) + record.headers.iter().map(header).sum::<usize>()
+}
+
 /// The memory that a record occupies if it owns its payload.
 pub(crate) fn memory_bytes(record: &v1::FetchedRecord) -> usize {
-    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-    let header = |it: &v1::Header| size_of::<v1::Header>() + it.key.len() + length(&it.value);
     size_of::<v1::FetchedRecord>()
-        + length(&record.key)
-        + length(&record.value)
-        + record.headers.iter().map(header).sum::<usize>()
+        + record.headers.len() * size_of::<v1::Header>()
+        + payload_bytes(record)
+}
+
+/// Returns the fields of a record that may share the buffer it was decoded from.
+pub(in crate::service) fn payloads(
+    record: &mut v1::FetchedRecord,
+) -> impl Iterator<Item = &mut Bytes> {
+    let headers = record.headers.iter_mut().map(|header| &mut header.value);
+    [&mut record.key, &mut record.value].into_iter().chain(headers).flatten()
 }
 
 /// Copies a record's payload, so that it does not keep the buffer it was decoded from alive.
-pub(super) fn detach(record: &mut v1::FetchedRecord) {
-    let headers = record.headers.iter_mut().map(|header| &mut header.value);
-    for bytes in [&mut record.key, &mut record.value].into_iter().chain(headers).flatten() {
+pub(in crate::service) fn detach(record: &mut v1::FetchedRecord) {
+    for bytes in payloads(record) {
         *bytes = Bytes::copy_from_slice(bytes);
     }
 }
 
+/// Returns how many of the first records fit into `bytes_max` of memory, and their memory. The
+/// very first always counts.
+pub(in crate::service) fn fitting(
+    records: &[v1::FetchedRecord],
+    bytes_max: usize,
+) -> (usize, usize) {
+    let mut bytes = 0;
+    for (count, record) in records.iter().enumerate() {
+        let with_record = bytes + memory_bytes(record);
+        if with_record > bytes_max && count > 0 {
+            return (count, bytes);
+        }
+        bytes = with_record;
+    }
+    (records.len(), bytes)
+}
+
 /// Shortens a response to the records that fit into `bytes_max` of memory, and at least one.
 pub(in crate::service) fn truncate(response: &mut v1::FetchResponse, bytes_max: usize) {
-    let mut bytes = 0;
-    let exceeds = |record| {
-        bytes += memory_bytes(record);
-        bytes > bytes_max
-    };
-    let Some(count) = response.records.iter().position(exceeds) else { return };
-    let count = count.max(1);
+    let (count, _) = fitting(&response.records, bytes_max);
     if let Some(first_dropped) = response.records.get(count) {
         response.next_offset = first_dropped.offset;
         response.records.truncate(count);

@@ -4,6 +4,7 @@ mod credit;
 pub(super) mod decode;
 mod excerpt;
 pub(super) mod fetch;
+pub(super) mod many_partitions;
 mod message_sets;
 mod nearest;
 pub(super) mod poll;

@@ -3,6 +3,7 @@
 //! The work per page is bounded. Partitions are merged by timestamp, but records of one partition
 //! keep their order.
 
+mod forward;
 mod step;
 
 use std::collections::VecDeque;
@@ -13,16 +14,18 @@ use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 use prost::Message;
 
+use self::forward::Unavailable;
 use self::step::Step;
 use super::CursorService;
-use super::cursor::{Cursor, LogPosition};
+use super::cursor::{Cursor, LogPosition, partition_count};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
+use crate::cluster::TopicView;
 use crate::service::error::CallError;
 use crate::service::quotas::buckets::Limit;
 use crate::service::schemas::decoding::{DecodedRecord, SchemaDecoder};
 
-/// Partitions that are read concurrently.
+/// Partitions that are fetched concurrently, where each takes a request.
 const READ_CONCURRENCY: usize = 8;
 /// Maximum memory of a page's records and their decoded JSON, unless a single record is larger.
 const PAGE_BYTES_MAX: usize = 4 << 20;
@@ -62,6 +65,8 @@ pub(crate) struct Page {
     pub(crate) scanned: u64,
     /// Gaps left by retention or a recovery: the partition, the cursor's offset, the new offset.
     pub(crate) lost: Vec<(u32, i64, i64)>,
+    /// The partitions that could not be read. The cursor stays where it was in them.
+    pub(crate) unavailable: Vec<u32>,
     /// Whether the scan has reached the current end in its direction.
     pub(crate) is_exhausted: bool,
     /// The memory reservation for `records`. Hold it until they are sent.
@@ -75,6 +80,7 @@ type Filter<'a> = &'a (dyn Fn(u32, &DecodedRecord) -> bool + Sync);
 #[derive(Clone, Copy)]
 struct Scan<'a> {
     principal: &'a Principal,
+    topic: &'a TopicView,
     decoder: &'a SchemaDecoder,
     filter: Filter<'a>,
 }
@@ -121,15 +127,53 @@ impl Meter {
     }
 }
 
+/// A page under construction.
+struct Assembly {
+    direction: ScanDirection,
+    bounds: PageBounds,
+    give_up_at: Duration,
+    /// Ordered by partition.
+    lanes: Vec<Lane>,
+    scanned: u64,
+    lost: Vec<(u32, i64, i64)>,
+    unavailable: Unavailable,
+    memory: Reservation,
+    /// The reservation that the page's first record needs, if `memory` is too small for it.
+    needed_bytes: Option<usize>,
+}
+
+impl Assembly {
+    fn lane(&mut self, partition: u32) -> &mut Lane {
+        let index = self.lanes.partition_point(|lane| lane.partition < partition);
+        &mut self.lanes[index]
+    }
+
+    fn add_step(&mut self, partition: u32, step: Step) {
+        self.scanned += step.scanned;
+        let lost = self.lane(partition).add_step(step);
+        self.lost.extend(lost);
+    }
+
+    /// Whether the page has anything to show, or moves the cursor past records.
+    fn has_progress(&self) -> bool {
+        self.scanned > 0 || !self.lost.is_empty()
+    }
+
+    fn is_at_limit(&self, now: Duration) -> bool {
+        self.scanned >= self.bounds.scanned_max || now >= self.give_up_at
+    }
+}
+
 enum AssemblyOutcome {
-    Page(Page),
+    Page(Box<Page>),
     /// The page's first record needs a reservation of this many bytes.
     NeedsMemory(usize),
 }
 
 impl CursorService {
     /// Reads a page of matching records from a cursor. The page is shorter while memory is scarce,
-    /// or to fit the principal's quota.
+    /// or to fit the principal's quota. Going forward, it leaves out the partitions that cannot be
+    /// read, and fails only if the others have nothing.
     pub(crate) async fn page(
         &self,
         principal: &Principal,
@@ -139,9 +183,10 @@ impl CursorService {
         decoder: &SchemaDecoder,
         filter: Filter<'_>,
     ) -> Result<Page, CallError> {
-        let scan = Scan { principal, decoder, filter };
         let topic = Resource::Topic(&cursor.topic);
         self.authorizer.authorize(principal, Right::Consume, topic)?;
+        let found = self.check_cursor(cursor).await?;
+        let scan = Scan { principal, topic: &found, decoder, filter };
         let Some(rate) = self.quotas.rate(principal, Limit::ConsumeBytes) else {
             return self.read_page(cursor, direction, bounds, scan, None).await;
         };
@@ -155,7 +200,7 @@ impl CursorService {
             meter.count(&record.stored, is_match);
             is_match
         };
-        let scan = Scan { principal, decoder, filter: &counted };
+        let scan = Scan { filter: &counted, ..scan };
         let page = self.read_page(cursor, direction, bounds, scan, Some(&meter)).await?;
         let returned: u64 = page.records.iter().map(|(_, it)| it.stored.encoded_len() as u64).sum();
         self.quotas.reconcile(prepaid, || returned + meter.rejected_bytes.into_inner());
@@ -174,7 +219,7 @@ impl CursorService {
         let mut cursor = cursor.clone();
         let mut memory = match direction {
             ScanDirection::Forward => {
-                self.add_new_partitions(&mut cursor)?;
+                cursor.grow_to(partition_count(scan.topic));
                 Reservation::default()
             }
             // A step back collects the records of several reads before they reach a lane.
@@ -184,7 +229,7 @@ impl CursorService {
         };
         loop {
             match self.assemble(&cursor, direction, bounds, scan, meter, memory).await? {
-                AssemblyOutcome::Page(page) => return Ok(page),
+                AssemblyOutcome::Page(page) => return Ok(*page),
                 AssemblyOutcome::NeedsMemory(bytes) => {
                     memory = budget.reserve(&cursor.topic, bytes).await?
                 }
@@ -199,54 +244,51 @@ impl CursorService {
         bounds: PageBounds,
         scan: Scan<'_>,
         meter: Option<&Meter>,
-        mut memory: Reservation,
+        memory: Reservation,
     ) -> Result<AssemblyOutcome, CallError> {
-        let give_up_at = self.clock.monotonic() + bounds.time_max;
         let lane =
             |&partition| Lane { partition, next: cursor.position(partition), ..Lane::default() };
-        let mut lanes: Vec<Lane> = cursor.next.keys().map(lane).collect();
-        let (mut scanned, mut lost) = (0, Vec::new());
-        let mut step = meter.map_or(u32::MAX, |meter| meter.first_step(lanes.len()));
+        let mut page = Assembly {
+            direction,
+            bounds,
+            give_up_at: self.clock.monotonic() + bounds.time_max,
+            lanes: cursor.next.keys().map(lane).collect(),
+            scanned: 0,
+            lost: Vec::new(),
+            unavailable: Unavailable::default(),
+            memory,
+            needed_bytes: None,
+        };
+        let mut step = meter.map_or(u32::MAX, |meter| meter.first_step(page.lanes.len()));
         loop {
-            let bounds = PageBounds { step: step.min(bounds.step), ..bounds };
-            step = step.saturating_mul(2);
-            let open: Vec<(usize, u32, LogPosition)> = (lanes.iter().enumerate())
-                .filter(|(_, lane)| lane.wants_more(bounds.records_max))
-                .map(|(index, lane)| (index, lane.partition, lane.next))
+            let open: Vec<(u32, LogPosition)> = (page.lanes.iter())
+                .filter(|lane| lane.wants_more(bounds.records_max))
+                .map(|lane| (lane.partition, lane.next))
                 .collect();
             if open.is_empty() {
                 break;
             }
-            let mut steps = stream::iter(open)
-                .map(|(index, partition, from)| async move {
-                    let step = match direction {
-                        ScanDirection::Forward => {
-                            self.step_forward(scan, cursor, partition, from, bounds.step).await
-                        }
-                        ScanDirection::Backward => {
-                            self.step_back(scan, cursor, partition, from, bounds.step).await
-                        }
-                    };
-                    (index, step)
-                })
-                .buffer_unordered(READ_CONCURRENCY)
-                .boxed();
-            while let Some((index, step)) = steps.next().await {
-                let (lane, step) = (&mut lanes[index], step?);
-                scanned += step.scanned;
-                lost.extend(lane.add_step(step));
-                let bytes = self.fit(&cursor.topic, &mut lanes, direction, bounds, &mut memory);
-                if bytes > memory.bytes_max() {
-                    return Ok(AssemblyOutcome::NeedsMemory(bytes));
+            let records = step.min(bounds.step);
+            step = step.saturating_mul(2);
+            match direction {
+                ScanDirection::Forward => {
+                    self.round_forward(scan, &mut page, open, records).await?
                 }
+                ScanDirection::Backward => self.round_back(scan, &mut page, open, records).await?,
             }
-            if scanned >= bounds.scanned_max
+            if let Some(bytes) = page.needed_bytes {
+                return Ok(AssemblyOutcome::NeedsMemory(bytes));
+            }
+            if page.is_at_limit(self.clock.monotonic())
+                || page.has_enough()
                 || meter.is_some_and(Meter::is_used_up)
-                || self.clock.monotonic() >= give_up_at
             {
                 break;
             }
         }
+        let has_progress = page.has_progress();
+        let Assembly { mut lanes, scanned, lost, unavailable, memory, .. } = page;
+        let unavailable = unavailable.into_partitions(&cursor.topic, has_progress)?;
         let quota = meter.and_then(|meter| usize::try_from(meter.bytes_max).ok());
         let bytes_max = quota.unwrap_or(usize::MAX).min(PAGE_BYTES_MAX);
         let records = merge(&mut lanes, direction, bounds.records_max, bytes_max);
@@ -258,27 +300,45 @@ impl CursorService {
                 LogPosition { offset: lane.resume_offset(direction), ..lane.next },
             );
         }
-        Ok(AssemblyOutcome::Page(Page { records, cursor, scanned, lost, is_exhausted, memory }))
+        let page = Page { records, cursor, scanned, lost, unavailable, is_exhausted, memory };
+        Ok(AssemblyOutcome::Page(Box::new(page)))
     }
 
-    /// Trims the lanes to fit into `memory`, and returns their size. The size exceeds `memory` only
-    /// if a single record does not fit.
-    fn fit(
+    /// Takes one step back in each of the `open` partitions.
+    async fn round_back(
         &self,
-        topic: &str,
-        lanes: &mut [Lane],
-        direction: ScanDirection,
-        bounds: PageBounds,
-        memory: &mut Reservation,
-    ) -> usize {
-        let bytes = |lanes: &[Lane]| lanes.iter().map(|lane| lane.matched_bytes).sum::<usize>();
-        if bytes(lanes) > memory.bytes_max() {
-            trim(lanes, direction, bounds.records_max, PAGE_BYTES_MAX);
-            if !self.read_limits.pages.try_grow(topic, memory, bytes(lanes)) {
-                trim(lanes, direction, bounds.records_max, memory.bytes_max());
+        scan: Scan<'_>,
+        page: &mut Assembly,
+        open: Vec<(u32, LogPosition)>,
+        records: u32,
+    ) -> Result<(), CallError> {
+        let mut steps = stream::iter(open)
+            .map(|(partition, from)| async move {
+                (partition, self.step_back(scan, partition, from, records).await)
+            })
+            .buffer_unordered(READ_CONCURRENCY)
+            .boxed();
+        while let Some((partition, step)) = steps.next().await {
+            page.add_step(partition, step?);
+            if !self.fit(&scan.topic.name, page) {
+                break;
             }
         }
-        bytes(lanes)
+        Ok(())
+    }
+
+    /// Trims the lanes to fit into the page's memory. Returns false if a single record does not.
+    fn fit(&self, topic: &str, page: &mut Assembly) -> bool {
+        let Assembly { direction, bounds, lanes, memory, needed_bytes, .. } = page;
+        let bytes = |lanes: &[Lane]| lanes.iter().map(|lane| lane.matched_bytes).sum::<usize>();
+        if bytes(lanes) > memory.bytes_max() {
+            trim(lanes, *direction, bounds.records_max, PAGE_BYTES_MAX);
+            if !self.read_limits.pages.try_grow(topic, memory, bytes(lanes)) {
+                trim(lanes, *direction, bounds.records_max, memory.bytes_max());
+            }
+        }
+        *needed_bytes = Some(bytes(lanes)).filter(|bytes| *bytes > memory.bytes_max());
+        needed_bytes.is_none()
     }
 }
 
@@ -349,6 +409,7 @@ fn merge(
     records_max: usize,
     bytes_max: usize,
 ) -> Vec<(u32, DecodedRecord)> {
+    let mut lanes: Vec<&mut Lane> = lanes.iter_mut().filter(|it| !it.matched.is_empty()).collect();
     let mut times: Vec<Vec<i64>> = lanes.iter().map(|lane| lane.merge_times(direction)).collect();
     let (mut merged, mut bytes) = (Vec::new(), 0);
     while merged.len() < records_max {

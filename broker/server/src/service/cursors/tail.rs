@@ -1,49 +1,59 @@
 //! Follows the partitions of a cursor as records arrive.
 //!
-//! Waiting and reading are separate steps. All partitions wait concurrently, which holds no
-//! records, and only one is read at a time. A reader that stops polling therefore holds nothing but
-//! the slice that it received last.
+//! A stream at the head takes its records from the topic's [`Feed`]. One that lags reads for itself,
+//! in tasks, so a reader that stops polling holds no permit and no turn in a queue: only the
+//! results of at most one small read for each [`Route`].
 
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use highwater_proto::v1;
 use prost::Message;
 use tokio::sync::watch;
+use tokio::task::JoinError;
+use tokio::time::Sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::CursorService;
-use super::cursor::{Cursor, PartitionSlice, SLICE_BYTES_MAX};
+use super::cursor::{Cursor, LogPosition, partition_count};
+use super::feed::{Feed, FeedHandle};
+use super::lanes::{Lanes, Route};
+use super::read::{
+    LEADER_BACKOFF, PartitionSlice, ReadOutcome, RequestBounds, is_transient, leader_of,
+};
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::SharedView;
+use crate::backoff::Backoff;
+use crate::cluster::{SharedView, TopicView};
 use crate::error::BrokerError;
-use crate::replica::Source;
 use crate::service::error::CallError;
 use crate::service::quotas::throttle::PrepaidQuota;
+use crate::service::schemas::decoding::{CHUNK_BYTES_DEFAULT, DecodedChunk, SchemaDecoder};
 
-/// The longest wait before a partition is read again, which also detects a deleted topic.
-const WAIT_MS_MAX: u32 = 20_000;
-/// The backoff after a transient error.
-const BACKOFF: Duration = Duration::from_millis(500);
+type ReadResult = Result<Vec<(u32, ReadOutcome)>, CallError>;
 
-/// Follows a topic from a cursor on. Dropping it cancels its waits.
-///
-/// Invariant: between calls, each partition of the cursor is in `ready` or in `waiting`, once.
+/// Follows a topic from a cursor on. Dropping it cancels its reads.
 pub(crate) struct Tail {
     service: Arc<CursorService>,
     principal: Principal,
-    cursor: Cursor,
+    topic: Arc<TopicView>,
+    lanes: Lanes,
+    feed: FeedHandle,
+    head_changes: watch::Receiver<u64>,
     views: watch::Receiver<Arc<SharedView>>,
-    ready: VecDeque<u32>,
-    waiting: FuturesUnordered<BoxFuture<'static, u32>>,
+    reads: FuturesUnordered<AbortOnDropHandle<(Route, ReadResult)>>,
+    /// The backoff of the delayed partitions.
+    retry: Option<Pin<Box<Sleep>>>,
+    backoff: Backoff,
+    /// The wait for the principal's quota. As a task, it keeps its turn if a call is cancelled.
+    quota: Option<AbortOnDropHandle<Result<PrepaidQuota, BrokerError>>>,
 }
 
 /// The purpose of a read.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     /// For the client, within its quota.
     Deliver,
@@ -59,14 +69,24 @@ impl CursorService {
         cursor: Cursor,
     ) -> Result<Tail, BrokerError> {
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
-        self.check_cursor(&cursor).await?;
+        let views = self.node.watch_shared_view();
+        let topic = self.check_cursor(&cursor).await?;
+        let feed = self.join_feed(&topic);
+        let head_changes = feed.feed().changed.subscribe();
+        let mut lanes = Lanes::new(cursor, &feed.feed().heads.lock());
+        lanes.grow_to(partition_count(&topic));
         Ok(Tail {
             service: Arc::clone(self),
             principal: principal.clone(),
-            views: self.node.watch_shared_view(),
-            ready: cursor.next.keys().copied().collect(),
-            waiting: FuturesUnordered::new(),
-            cursor,
+            topic,
+            lanes,
+            feed,
+            head_changes,
+            views,
+            reads: FuturesUnordered::new(),
+            retry: None,
+            backoff: LEADER_BACKOFF,
+            quota: None,
         })
     }
 
@@ -78,136 +98,226 @@ impl CursorService {
         wait: Duration,
     ) -> Result<bool, CallError> {
         let mut tail = self.tail(principal, cursor.clone()).await?;
-        let arrival = tokio::time::timeout(wait, tail.read(Purpose::Probe));
+        let arrival = tokio::time::timeout(wait, tail.read(Purpose::Probe, 1));
         let topic = Resource::Topic(&cursor.topic);
         match self.authorizer.while_authorized(principal, Right::Consume, topic, arrival).await? {
             Ok(slice) => slice.map(|_| true),
             Err(_timeout) => Ok(false),
         }
     }
+
+    /// Decodes the first of a stream's `records` with their schemas, and waits for memory for as
+    /// long as it takes.
+    pub(crate) async fn decode(
+        &self,
+        principal: &Principal,
+        decoder: &SchemaDecoder,
+        topic: &str,
+        records: &mut VecDeque<v1::FetchedRecord>,
+    ) -> Result<DecodedChunk, BrokerError> {
+        loop {
+            let chunk = self.schema_service.decode_chunk(
+                principal,
+                decoder,
+                topic,
+                records,
+                CHUNK_BYTES_DEFAULT,
+            );
+            match chunk.await {
+                Err(BrokerError::Overloaded { .. }) => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Performs a stream's own read, and offers the result to the other streams.
+    async fn read_own(
+        &self,
+        feed: &Feed,
+        topic: &TopicView,
+        route: Route,
+        positions: &[(u32, LogPosition)],
+        bytes_max: usize,
+    ) -> ReadResult {
+        let _slot = feed.own_read_slot(route).await;
+        let outcomes = match route {
+            Route::Read(leader) => {
+                let bounds =
+                    RequestBounds { bytes_max, records_max: u32::MAX, wait: Duration::ZERO };
+                self.read_at_leader(topic, leader, positions, bounds).await?
+            }
+            Route::Fetch(leader) => {
+                let (partition, position) = positions[0];
+                let fetch = self.fetch_slice(topic, partition, position, u32::MAX, bytes_max);
+                vec![(partition, ReadOutcome::Slice(self.while_alive(leader, fetch).await?))]
+            }
+        };
+        feed.offer_own(&outcomes);
+        Ok(outcomes)
+    }
 }
 
 impl Tail {
-    /// The position after all slices that were returned.
+    /// The position before the last slice, or where [`Self::advance_to`] has moved it.
     pub(crate) fn cursor(&self) -> &Cursor {
-        &self.cursor
+        self.lanes.cursor()
     }
 
-    /// Returns the next records or gap of any partition. Fails only if a retry would not help.
+    /// Moves the cursor to an offset in the last slice, or with `None` to the slice's end.
+    pub(crate) fn advance_to(&mut self, offset: Option<i64>) {
+        self.lanes.advance_to(offset);
+    }
+
+    /// Moves the cursor past the last slice, and returns the next records or gap of any partition:
+    /// up to `bytes_max` of memory, or one record. Fails only if a retry would not help.
     ///
-    /// Poll the future to completion or drop it: it may queue for node-wide limits.
-    pub(crate) async fn next(&mut self) -> Result<PartitionSlice, CallError> {
-        self.read(Purpose::Deliver).await
+    /// Cancel safe.
+    pub(crate) async fn next(&mut self, bytes_max: usize) -> Result<PartitionSlice, CallError> {
+        self.read(Purpose::Deliver, bytes_max).await
     }
 
-    async fn read(&mut self, purpose: Purpose) -> Result<PartitionSlice, CallError> {
+    async fn read(
+        &mut self,
+        purpose: Purpose,
+        bytes_max: usize,
+    ) -> Result<PartitionSlice, CallError> {
+        self.lanes.advance_to(None);
         loop {
-            self.ready.extend(self.service.add_new_partitions(&mut self.cursor)?);
-            while let Some(Some(partition)) = self.waiting.next().now_or_never() {
-                self.ready.push_back(partition);
-            }
-            let Some(&partition) = self.ready.front() else {
-                tokio::select! {
-                    Some(partition) = self.waiting.next() => self.ready.push_back(partition),
-                    Ok(()) = self.views.changed() => {}
-                    else => std::future::pending().await,
-                }
+            self.apply_events()?;
+            if !self.lanes.has_work() {
+                self.wait().await?;
                 continue;
-            };
-            let (prepaid, records_max) = match purpose {
-                Purpose::Deliver => (
-                    self.service.quotas.prepay_read(&self.principal, SLICE_BYTES_MAX).await?,
-                    u32::MAX,
-                ),
-                Purpose::Probe => (PrepaidQuota::default(), 1),
-            };
-            let topic = Resource::Topic(&self.cursor.topic);
-            self.service.authorizer.reauthorize(&self.principal, Right::Consume, topic)?;
-            let position = self.cursor.position(partition);
-            let bytes_max = prepaid.cap(SLICE_BYTES_MAX);
-            let outcome = self
-                .service
-                .read_slice(&self.cursor, partition, position, records_max, bytes_max)
-                .await;
-            self.ready.pop_front();
-            let slice = match outcome {
-                Ok(slice) => slice,
-                Err(error) if is_transient(&error) => {
-                    self.wait_for_partition(partition, BACKOFF);
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
-            let bytes = || slice.records.iter().map(|it| it.encoded_len() as u64).sum();
-            self.service.quotas.reconcile(prepaid, bytes);
-            self.cursor.set(partition, slice.next);
-            match slice.has_more {
-                true => self.ready.push_back(partition),
-                false => self.wait_for_partition(partition, Duration::ZERO),
             }
-            if slice.is_gap || !slice.records.is_empty() {
-                return Ok(slice);
+            let prepaid = match purpose {
+                Purpose::Deliver => self.prepay(bytes_max).await?,
+                Purpose::Probe => PrepaidQuota::default(),
+            };
+            let resource = Resource::Topic(&self.topic.name);
+            self.service.authorizer.reauthorize(&self.principal, Right::Consume, resource)?;
+            let bytes_max = usize::try_from(prepaid.cap(bytes_max as u64)).unwrap_or(bytes_max);
+            let slice = self.take(bytes_max);
+            // Under a quota, a larger read would hold memory while the reader waits.
+            let reads_ahead = purpose == Purpose::Deliver && prepaid.amount().is_none();
+            self.start_reads(if reads_ahead { usize::MAX } else { bytes_max });
+            let Some(slice) = slice else { continue };
+            if purpose == Purpose::Deliver {
+                let bytes = || slice.records.iter().map(|it| it.encoded_len() as u64).sum();
+                self.service.quotas.reconcile(prepaid, bytes);
+                self.service.count_delivered(&self.topic, &slice);
             }
+            return Ok(slice);
         }
     }
 
-    fn wait_for_partition(&mut self, partition: u32, backoff: Duration) {
-        let service = Arc::clone(&self.service);
-        let (topic, topic_id) = (self.cursor.topic.clone(), self.cursor.topic_id.clone());
-        let offset = self.cursor.position(partition).offset;
-        self.waiting.push(Box::pin(async move {
-            if !backoff.is_zero() {
-                tokio::time::sleep(backoff).await;
-            }
-            wait_readable(service, topic, topic_id, partition, offset).await;
-            partition
-        }));
-    }
-}
-
-/// Waits until a partition is worth reading at `offset`. The read that follows reports any error.
-async fn wait_readable(
-    service: Arc<CursorService>,
-    topic: String,
-    topic_id: String,
-    partition: u32,
-    offset: i64,
-) {
-    if let Ok((_, handle)) = service.node.route(&topic, &topic_id, partition) {
-        let readable = handle.wait_readable(offset.cast_unsigned(), Source::Leader);
-        let _ = tokio::time::timeout(Duration::from_millis(WAIT_MS_MAX.into()), readable).await;
-        return;
-    }
-    let probe = v1::FetchRequest {
-        topic,
-        topic_id,
-        partition,
-        position: Some(v1::Position { at: Some(v1::position::At::Offset(offset)) }),
-        bytes_max: 1,
-        records_max: 1,
-        wait_ms_max: WAIT_MS_MAX,
-        ..Default::default()
-    };
-    // Run the probe as a task, because the caller may stop polling. The leader's unread response
-    // would then use up the flow-control window of the connection to the leader.
-    let tasks = service.tasks.clone();
-    let task = tasks.spawn(async move {
-        while service.consume.peek(probe.clone()).await.is_err_and(|error| is_transient(&error)) {
-            tokio::time::sleep(BACKOFF).await;
+    /// Applies whatever has happened since the last call, without waiting.
+    fn apply_events(&mut self) -> Result<(), CallError> {
+        if self.views.has_changed().unwrap_or(false) {
+            self.views.mark_unchanged();
+            self.apply_view()?;
         }
-    });
-    let _ = AbortOnDropHandle::new(task).await;
+        while let Some(Some(finished)) = self.reads.next().now_or_never() {
+            self.finish_read(finished)?;
+        }
+        if self.retry.as_ref().is_some_and(|retry| retry.is_elapsed()) {
+            self.retry = None;
+            self.lanes.retry();
+        }
+        self.head_changes.mark_unchanged();
+        self.lanes.apply_changes(&self.feed.feed().heads.lock());
+        if self.lanes.has_delayed() && self.retry.is_none() {
+            let mut retry = Box::pin(tokio::time::sleep(self.backoff.next_delay()));
+            // A timer runs only once it has been polled, and a busy stream never waits.
+            _ = retry.as_mut().now_or_never();
+            self.retry = Some(retry);
+        }
+        Ok(())
+    }
+
+    /// Waits until something happens.
+    async fn wait(&mut self) -> Result<(), CallError> {
+        if self.lanes.is_following() {
+            self.backoff = LEADER_BACKOFF;
+        }
+        let retry = async {
+            match &mut self.retry {
+                Some(retry) => retry.await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            Ok(()) = self.head_changes.changed() => Ok(()),
+            Ok(()) = self.views.changed() => self.apply_view(),
+            Some(finished) = self.reads.next() => self.finish_read(finished),
+            () = retry => Ok(()),
+        }
+    }
+
+    /// Follows added partitions and new leaders. Fails if the topic was deleted.
+    fn apply_view(&mut self) -> Result<(), CallError> {
+        match self.service.known_topic(&self.topic.name, &self.topic.id, 0) {
+            Ok(topic) => self.topic = topic,
+            Err(error) if error.is_retriable() => {}
+            Err(error) => return Err(error.into()),
+        }
+        self.lanes.grow_to(partition_count(&self.topic));
+        self.lanes.retry();
+        Ok(())
+    }
+
+    async fn prepay(&mut self, bytes_max: usize) -> Result<PrepaidQuota, BrokerError> {
+        let (Self { service, principal, quota, .. }, bytes_max) = (self, bytes_max as u64);
+        if quota.is_none()
+            && let Some(granted) = service.quotas.prepay_read(principal, bytes_max).now_or_never()
+        {
+            return granted;
+        }
+        let waiting = quota.get_or_insert_with(|| {
+            let (quotas, principal) = (Arc::clone(&service.quotas), principal.clone());
+            let prepay = async move { quotas.prepay_read(&principal, bytes_max).await };
+            AbortOnDropHandle::new(service.tasks.spawn(prepay))
+        });
+        let granted = waiting.await;
+        *quota = None;
+        granted.map_err(task_failed)?
+    }
+
+    fn take(&mut self, bytes_max: usize) -> Option<PartitionSlice> {
+        let (feed, view) = (self.feed.feed(), self.service.node.shared_view());
+        let leader_of = |partition| leader_of(&view, &self.topic, partition);
+        let mut heads = feed.heads.lock();
+        let slice = self.lanes.take(&mut heads, bytes_max, &leader_of);
+        if heads.take_resumed() {
+            drop(heads);
+            feed.resumed.send_replace(());
+        }
+        slice
+    }
+
+    fn start_reads(&mut self, bytes_max: usize) {
+        while let Some((route, positions)) = self.lanes.start_read() {
+            let (service, feed) = (Arc::clone(&self.service), Arc::clone(self.feed.feed()));
+            let (topic, bytes_max) =
+                (Arc::clone(&self.topic), bytes_max.min(feed.own_read_bytes()));
+            let read = async move {
+                (route, service.read_own(&feed, &topic, route, &positions, bytes_max).await)
+            };
+            self.reads.push(AbortOnDropHandle::new(self.service.tasks.spawn(read.boxed())));
+        }
+    }
+
+    fn finish_read(
+        &mut self,
+        finished: Result<(Route, ReadResult), JoinError>,
+    ) -> Result<(), CallError> {
+        match finished.map_err(task_failed)? {
+            (route, Ok(outcomes)) => self.lanes.finish_read(route, outcomes),
+            (route, Err(error)) if is_transient(&error) => self.lanes.fail_read(route),
+            (_, Err(error)) => return Err(error),
+        }
+        Ok(())
+    }
 }
 
-/// Whether the error is transient: an election, a repair, a lack of memory, or a store outage.
-fn is_transient(error: &CallError) -> bool {
-    matches!(
-        error.reason(),
-        "NOT_LEADER"
-            | "NOT_READY"
-            | "TIMEOUT"
-            | "QUARANTINED"
-            | "OVERLOADED"
-            | "REMOTE_UNAVAILABLE"
-    )
+fn task_failed(error: JoinError) -> BrokerError {
+    BrokerError::Internal(format!("reading a topic failed: {error}"))
 }

@@ -15,11 +15,12 @@ use super::listing::page_size;
 use super::{WAIT_MAX, duration_parameter, query, schema_decoder};
 use crate::service::{
     CallError, Cursor, DecodedRecord, Page, PageBounds, ScanDirection, SchemaDecoder,
+    StartPosition, is_leader_unavailable,
 };
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::positions::{self, StartPosition};
+use crate::web::positions;
 use crate::web::streams::LAST_EVENT_ID;
 use crate::web::views::{EventFormat, EventView, HoldView, OffsetJumpView, PageView};
 use crate::web::{Web, json};
@@ -65,10 +66,11 @@ pub(super) async fn read(
     let cursor = match last {
         None => web.cursor(&caller, &topic, &parameters, positions::end()).await?,
         Some(last) => {
-            let cursor = last.to_str().ok().and_then(|last| positions::parse_cursor(&topic, last));
+            let cursor = last.to_str().ok().and_then(|last| Cursor::parse(&topic, last));
             cursor.ok_or_else(|| HttpError::invalid(LAST_EVENT_ID, "is not a valid event id"))?
         }
     };
+    positions::check_cursor_fits(&cursor.to_text())?;
     web.stream_topic(&caller, cursor, decoder, filter, format).await
 }
 
@@ -123,15 +125,21 @@ async fn page(
         true => web.service.groups().read_end(&caller.principal, &page.cursor).await?.holds,
         false => Vec::new(),
     };
+    let next = page.cursor.to_text();
+    // A group's reader sends the cursor back in a body.
+    if parameters.text("group").is_none() {
+        positions::check_cursor_fits(&next)?;
+    }
     let events = page.records.iter().map(|(at, it)| EventView::new(format, &page.cursor, *at, it));
     let lost =
         page.lost.iter().map(|&(partition, from, to)| OffsetJumpView { partition, from, to });
     let view = PageView {
         events: events.collect(),
-        next: positions::format_cursor(&page.cursor),
+        next,
         caught_up: page.is_exhausted && was_unblocked && holds.is_empty(),
         held_by: holds.iter().map(HoldView::from).collect(),
         reset: lost.collect(),
+        unavailable: page.unavailable.clone(),
     };
     // The JSON text replaces the records and is usually less than twice their size, so the records'
     // reservation also covers the text.
@@ -164,7 +172,7 @@ pub(super) async fn commit(
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
     let commit_request: GroupCommit = web.read_json(&head.headers, body).await?;
-    let cursor = positions::parse_cursor(&topic, &commit_request.next);
+    let cursor = Cursor::parse(&topic, &commit_request.next);
     let cursor = cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"))?;
     web.service.offsets().commit_cursor(&caller.principal, &commit_request.group, &cursor).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -193,9 +201,18 @@ impl Web {
             let page = service
                 .cursors()
                 .page(principal, &cursor, ScanDirection::Forward, bounds, decoder, &matches)
-                .await?;
-            bounds.scanned_max = bounds.scanned_max.saturating_sub(page.scanned);
+                .await;
             let left = give_up_at.saturating_sub(service.clock.monotonic());
+            let page = match page {
+                Ok(page) => page,
+                // The other partitions may get records meanwhile.
+                Err(error) if is_leader_unavailable(&error) && !left.is_zero() => {
+                    service.cursors().wait_for_records(principal, &cursor, left).await?;
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            bounds.scanned_max = bounds.scanned_max.saturating_sub(page.scanned);
             let is_empty = page.records.is_empty() && page.lost.is_empty();
             let may_wait = is_empty && bounds.scanned_max > 0 && !left.is_zero();
             if !may_wait

@@ -6,9 +6,12 @@ use std::time::Duration;
 use highwater_proto::v1;
 
 use super::{LANE_BYTES_MAX, Scan};
+use crate::cluster::TopicView;
 use crate::service::Isolation;
+use crate::service::consume::many_partitions::SLICE_BYTES_MAX;
 use crate::service::cursors::CursorService;
-use crate::service::cursors::cursor::{Cursor, LogPosition, PartitionSlice, SLICE_BYTES_MAX};
+use crate::service::cursors::cursor::LogPosition;
+use crate::service::cursors::read::PartitionSlice;
 use crate::service::error::CallError;
 use crate::service::schemas::decoding::{CHUNK_BYTES_DEFAULT, CHUNK_TIME_MAX, DecodedRecord};
 
@@ -38,29 +41,25 @@ impl Matches {
 }
 
 impl CursorService {
+    /// Turns a slice into a step forward.
     pub(super) async fn step_forward(
         &self,
         scan: Scan<'_>,
-        cursor: &Cursor,
-        partition: u32,
-        from: LogPosition,
-        step: u32,
+        slice: PartitionSlice,
     ) -> Result<Step, CallError> {
-        let PartitionSlice { records, next, is_gap, memory: _memory, .. } = self
-            .node
-            .retry_at_leader(|| self.read_slice(cursor, partition, from, step, SLICE_BYTES_MAX))
-            .await?;
+        self.count_delivered(scan.topic, &slice);
+        let PartitionSlice { partition, from, records, next, is_gap, memory: _memory, .. } = slice;
         // A gap in the offsets may follow the last record, and skipping it takes another step.
-        let is_exhausted = records.is_empty() && !is_gap && next.offset == from.offset;
+        let is_exhausted = records.is_empty() && !is_gap && next.offset == from;
         let (mut unread, mut matches) = (VecDeque::from(records), Matches::default());
         while !unread.is_empty() && !matches.exceed_limits() {
-            self.match_chunk(scan, cursor, partition, &mut unread, &mut matches).await?;
+            self.match_chunk(scan, partition, &mut unread, &mut matches).await?;
         }
         Ok(Step {
             matched: matches.records,
             scanned: matches.scanned,
             next: unread.front().map_or(next, |it| LogPosition { offset: it.offset, ..next }),
-            lost: is_gap.then_some((from.offset, next.offset)),
+            lost: is_gap.then_some((from, next.offset)),
             is_exhausted,
         })
     }
@@ -70,7 +69,6 @@ impl CursorService {
     pub(super) async fn step_back(
         &self,
         scan: Scan<'_>,
-        cursor: &Cursor,
         partition: u32,
         LogPosition { offset: end, .. }: LogPosition,
         step: u32,
@@ -82,7 +80,9 @@ impl CursorService {
             let from = LogPosition { offset: at, epoch: None };
             let slice = self
                 .node
-                .retry_at_leader(|| self.read_slice(cursor, partition, from, step, SLICE_BYTES_MAX))
+                .retry_at_leader(|| {
+                    self.fetch_slice(scan.topic, partition, from, step, SLICE_BYTES_MAX)
+                })
                 .await?;
             if slice.is_gap {
                 log_start = slice.next.offset;
@@ -92,7 +92,7 @@ impl CursorService {
             let mut unread = VecDeque::from(slice.records);
             unread.retain(|record| record.offset < end);
             while !unread.is_empty() && !matches.exceed_limits() {
-                self.match_chunk(scan, cursor, partition, &mut unread, &mut matches).await?;
+                self.match_chunk(scan, partition, &mut unread, &mut matches).await?;
                 // The oldest records are left for a later step.
                 while matches.bytes > LANE_BYTES_MAX
                     && matches.records.len() > 1
@@ -115,7 +115,7 @@ impl CursorService {
         let Matches { records, scanned, .. } = matches;
         if scanned == 0 && start > log_start {
             // An aborted transaction may span many steps.
-            start = self.previous_records_end(cursor, partition, start).await.unwrap_or(start);
+            start = self.previous_records_end(scan.topic, partition, start).await.unwrap_or(start);
         }
         Ok(Step {
             matched: records.into_iter().rev().collect(),
@@ -130,14 +130,19 @@ impl CursorService {
     async fn match_chunk(
         &self,
         scan: Scan<'_>,
-        cursor: &Cursor,
         partition: u32,
         unread: &mut VecDeque<v1::FetchedRecord>,
         matches: &mut Matches,
     ) -> Result<(), CallError> {
         let chunk = self
             .schema_service
-            .decode_chunk(scan.principal, scan.decoder, &cursor.topic, unread, CHUNK_BYTES_DEFAULT)
+            .decode_chunk(
+                scan.principal,
+                scan.decoder,
+                &scan.topic.name,
+                unread,
+                CHUNK_BYTES_DEFAULT,
+            )
             .await?;
         matches.scanned += chunk.records.len() as u64;
         matches.decoding_time += chunk.elapsed;
@@ -151,8 +156,13 @@ impl CursorService {
     }
 
     /// Returns the offset after the last record before `end`, or 0 if there is none.
-    async fn previous_records_end(&self, cursor: &Cursor, partition: u32, end: i64) -> Option<i64> {
-        let raft_group = self.node.shared_view().placement(&cursor.topic, partition)?.group;
+    async fn previous_records_end(
+        &self,
+        topic: &TopicView,
+        partition: u32,
+        end: i64,
+    ) -> Option<i64> {
+        let raft_group = topic.partitions.get(partition as usize)?.group;
         let backlog = self
             .partitions
             .measure(&[(raft_group, 0..end)], Isolation::Committed)

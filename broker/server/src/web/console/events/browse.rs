@@ -11,9 +11,9 @@ use maud::{Markup, html};
 use super::rows::EventTable;
 use super::{columns, held_back, rows};
 use crate::service::{
-    Action, CURSOR_PARTITIONS_MAX, Cursor, LetterCounts, Page, ReturnedLetters, ScanDirection,
-    offset_range,
+    Action, Cursor, LetterCounts, Page, ReturnedLetters, ScanDirection, offset_range,
 };
+use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::console::queues::dead_letters::{self, LetterState};
 use crate::web::console::queues::requeue;
@@ -23,11 +23,12 @@ use crate::web::console::ui::paths;
 use crate::web::console::ui::text::{count, number, size, timestamp};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::{Web, positions};
 pub(in crate::web) use download::Downloads;
 pub(in crate::web) use download::download;
 use query::{EventQuery, PARAMETERS, Start};
 
+/// The most partitions that one list merges. Its links carry the cursor.
+const BROWSED_PARTITIONS_MAX: usize = 256;
 const EVENTS_PER_PAGE: u32 = 50;
 
 /// The values of the `view` parameter, and their labels.
@@ -135,7 +136,7 @@ fn search_form(
     let selected = selected.map(|partition| partition.to_string()).unwrap_or_default();
     let count = topic.partitions.len();
     let numbers: Vec<String> =
-        (0..count.min(CURSOR_PARTITIONS_MAX)).map(|it| it.to_string()).collect();
+        (0..count.min(BROWSED_PARTITIONS_MAX)).map(|it| it.to_string()).collect();
     let numbers = numbers.iter().map(|number| (number.as_str(), number.as_str()));
     let partitions: Vec<(&str, &str)> = [("", "all")].into_iter().chain(numbers).collect();
     let chosen = query.map(|query| query.columns.as_slice()).unwrap_or_default();
@@ -146,7 +147,7 @@ fn search_form(
             (typed.text("search", "Search").search().placeholder("text, key=customer-7, json.total>=100, or pasted JSON"))
             (choices.select("view", "Show", &VIEWS).value(view))
             (typed.text("at", "Offset or time").time().placeholder("1200, -15m, 2026-01-31 12:00"))
-            @if count > CURSOR_PARTITIONS_MAX {
+            @if count > BROWSED_PARTITIONS_MAX {
                 (choices.text("partition", "Partition").value(&selected))
             } @else if count > 1 {
                 (choices.select("partition", "Partition", &partitions).value(&selected))
@@ -195,7 +196,7 @@ async fn list(
         @if is_search { (search_summary(query, from, page)) }
         div.event-tools {
             @if query.start == Start::Newest && query.state != Some(LetterState::Returned) {
-                div.live hidden data-url={ (path) "/live?" (query.selection()) } data-from=(positions::format_cursor(from)) {
+                div.live hidden data-url={ (path) "/live?" (query.selection()) } data-from=(from.to_text()) {
                     button.button type="button" { "Show new events live" }
                     span role="status" {}
                     button.button type="button" name="skip" hidden { "Skip to the newest" }
@@ -244,8 +245,8 @@ async fn list(
 fn notices(query: &EventQuery<'_>, page: &Page) -> Markup {
     let end = query.partitions().map(|it| it.high_watermark).max().unwrap_or(0);
     html! {
-        @if query.topic.partitions.len() > CURSOR_PARTITIONS_MAX {
-            p.none { "A topic with more than " (CURSOR_PARTITIONS_MAX) " partitions is shown one partition at a time." }
+        @if query.topic.partitions.len() > BROWSED_PARTITIONS_MAX {
+            p.none { "A topic with more than " (BROWSED_PARTITIONS_MAX) " partitions is shown one partition at a time." }
         }
         @match query.start {
             Start::TimeMs(time_ms) => p.none { "From " (timestamp(time_ms)) " on." },
@@ -253,6 +254,9 @@ fn notices(query: &EventQuery<'_>, page: &Page) -> Markup {
                 "There is no event at offset " (number(offset)) " yet: the next offset is " (number(end)) "."
             },
             _ => {}
+        }
+        @for partition in &page.unavailable {
+            p.notice { "Partition " (partition) " is missing from this page: its leader did not respond." }
         }
         @for (partition, from, to) in &page.lost { p.notice { (rows::describe_gap(*partition, *from, *to)) } }
     }

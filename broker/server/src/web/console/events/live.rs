@@ -171,14 +171,14 @@ impl LiveStream {
             let rows = page.records.iter().rev();
             let rows: String =
                 rows.map(|(at, record)| table.row(*at, record).into_string()).collect();
-            let id = positions::format_cursor(&page.cursor);
+            let id = page.cursor.to_text();
             events.push(Event::default().id(id).data(rows.replace(['\r', '\n'], " ")));
         }
         events
     }
 
     fn event(&self, kind: &str, data: String) -> Event {
-        Event::default().event(kind).id(positions::format_cursor(&self.cursor)).data(data)
+        Event::default().event(kind).id(self.cursor.to_text()).data(data)
     }
 }
 

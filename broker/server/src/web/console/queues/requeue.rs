@@ -179,7 +179,7 @@ pub(in crate::web) async fn ask(
             .extend(partitions.iter().filter_map(|it| Some((it.partition, offset_range(it)?.end))));
         let dead_letters = web.service.dead_letters();
         let counts = dead_letters.count_letters(&caller.principal, &returned, &partitions).await;
-        (counts.map(|it| it.waiting), html! {}, ("until", positions::format_cursor(&end)))
+        (counts.map(|it| it.waiting), html! {}, ("until", end.to_text()))
     } else {
         let letters = parse_letters(selected.iter().map(String::as_str))?;
         let (due, list) = preview(&web, &caller, &topic, &letters, &returned, is_again).await?;

@@ -6,7 +6,6 @@ use highwater_filter::Filter;
 use crate::service::Cursor;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::positions;
 
 /// Returns the text of the parameter `search`, and its filter.
 pub(in crate::web) fn read_search(parameters: &Parameters) -> Result<(&str, Filter), HttpError> {
@@ -20,7 +19,7 @@ pub(in crate::web) fn read_cursor(
     field: &str,
     text: &str,
 ) -> Result<Cursor, HttpError> {
-    let cursor = positions::parse_cursor(topic, text);
+    let cursor = Cursor::parse(topic, text);
     cursor.ok_or_else(|| HttpError::invalid(field, "is not a valid cursor"))
 }
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 use highwater_filter::{FieldPath, Filter};
 use highwater_proto::v1;
 
+use super::BROWSED_PARTITIONS_MAX;
 use crate::service::{
-    CURSOR_PARTITIONS_MAX, Cursor, DecodedRecord, LogPosition, Page, PageBounds, ReturnedLetters,
-    ScanDirection, SchemaDecoder, offset_range,
+    Cursor, DecodedRecord, LogPosition, Page, PageBounds, ReturnedLetters, ScanDirection,
+    SchemaDecoder, offset_range,
 };
 use crate::web::caller::Caller;
 use crate::web::console::events::columns;
@@ -102,7 +103,7 @@ impl<'a> EventQuery<'a> {
             return Err(HttpError::invalid("state", "applies only to dead-letter topics"));
         }
         let (search, filter) = read_search(parameters)?;
-        let partition = partition.or((count > CURSOR_PARTITIONS_MAX).then_some(0));
+        let partition = partition.or((count > BROWSED_PARTITIONS_MAX).then_some(0));
         let columns = columns::read(parameters)?;
         let decoder = SchemaDecoder::new();
         Ok(Self { topic, view, at, start, partition, search, filter, columns, state, decoder })
@@ -178,7 +179,7 @@ impl<'a> EventQuery<'a> {
 
     /// Returns the query string for the same events, starting at `next`.
     pub(super) fn continued_at(&self, next: &Cursor) -> String {
-        let (at, next) = (url_encode(self.at), positions::format_cursor(next));
+        let (at, next) = (url_encode(self.at), next.to_text());
         let state = self.state.map(|it| format!("&state={}", it.name())).unwrap_or_default();
         format!("view={}&at={at}&{}{state}&next={next}", self.view, self.selection())
     }

@@ -1,6 +1,7 @@
 //! Three nodes in one process: request forwarding, redirects and leadership transfers.
 
 mod addresses;
+mod any_node;
 mod bad_disk;
 mod behind_retention;
 mod bootstrap;
@@ -24,12 +25,13 @@ mod kafka_transactions;
 mod large_events;
 mod leader_balance;
 mod leader_epochs;
+mod load_balancer;
 mod logging;
 mod lost_journals;
 mod malformed_http2;
 mod membership;
 mod mirrors;
-mod nodes;
+pub(crate) mod nodes;
 mod open_files;
 mod operator_commands;
 mod ops_integration;

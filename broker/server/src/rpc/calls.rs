@@ -19,7 +19,7 @@ use prost::Message;
 use tonic::body::Body;
 use tonic::server::{Grpc, UnaryService};
 use tonic::service::Routes;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
 use super::methods::{Method, Methods};
@@ -78,6 +78,40 @@ impl Calls {
         self.methods.add(path, true)
     }
 
+    /// Adds a unary method that decodes its own request. `too_large` returns the status of a
+    /// request beyond the size limit.
+    pub(super) fn encoded_unary<S, Resp, F>(
+        &mut self,
+        path: &'static str,
+        service: &S,
+        method: fn(S, Request<Bytes>) -> F,
+        too_large: fn() -> Status,
+    ) -> &mut Method
+    where
+        S: Clone + Send + Sync + 'static,
+        Resp: Message + 'static,
+        F: Future<Output = Result<Response<Resp>, Status>> + Send + 'static,
+    {
+        let service = service.clone();
+        let method = Unary(Arc::new(move |request: Request<Bytes>| {
+            let encodable = |response: Response<Resp>| response.map(AnyMessage::new);
+            method(service.clone(), request).map(move |result| result.map(encodable)).boxed()
+        }));
+        // This is tonic's code for an oversized message, so the method must not use it.
+        let replace =
+            move |response: http::Response<Body>| match Status::from_header_map(response.headers())
+            {
+                Some(status) if status.code() == Code::OutOfRange => too_large().into_http(),
+                _ => response,
+            };
+        let call = move |request, bytes_max| {
+            let response = serve_unary(method.clone(), request, bytes_max);
+            response.map(move |response| response.map(replace)).boxed()
+        };
+        self.add(path, Box::new(call));
+        self.methods.add(path, true)
+    }
+
     fn add_unary(&mut self, path: &'static str, method: Unary) {
         let call =
             move |request, bytes_max| serve_unary(method.clone(), request, bytes_max).boxed();
@@ -126,6 +160,14 @@ impl Calls {
         };
         self.add(path, Box::new(call));
         self.methods.add(path, false)
+    }
+
+    /// Passes the request bodies of a registered method through `wrap`, before they are decoded.
+    pub(super) fn wrap_bodies(&mut self, path: &'static str, wrap: fn(Body) -> Body) {
+        let call = self.by_path.remove(path).expect("the method is registered");
+        let wrapped =
+            move |request: http::Request<Body>, bytes_max| call(request.map(wrap), bytes_max);
+        self.add(path, Box::new(wrapped));
     }
 
     fn add(&mut self, path: &'static str, call: Box<Call>) {

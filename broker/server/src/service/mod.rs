@@ -21,6 +21,7 @@ mod dead_letters;
 mod dry_run;
 pub(crate) mod error;
 mod fault_hook;
+mod forwarding;
 mod groups;
 mod inspection;
 mod invalidation;
@@ -32,6 +33,7 @@ mod ordered;
 mod partitions;
 mod produce;
 mod producers;
+mod pubsub;
 mod queues;
 mod quotas;
 mod remote;
@@ -78,9 +80,8 @@ pub(crate) use self::consume::poll_set::{FetchTarget, PollMode, TopicRef};
 pub(crate) use self::consume::sessions::{FetchSessionError, FetchSessionRequest};
 pub(crate) use self::consume::subscription;
 use self::cursors::CursorService;
-pub(crate) use self::cursors::cursor::{
-    CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice,
-};
+pub(crate) use self::cursors::cursor::{Cursor, LogPosition, StartPosition};
+pub(crate) use self::cursors::read::{PartitionSlice, is_leader_unavailable};
 pub(crate) use self::cursors::scan::{Page, PageBounds, ScanDirection};
 pub(crate) use self::cursors::tail::Tail;
 use self::dead_letters::DeadLetterService;
@@ -124,6 +125,8 @@ pub(crate) use self::produce::append::{
 pub(crate) use self::produce::conditions::RequestConditions;
 pub(crate) use self::produce::publish::{PublishPermit, Published};
 pub(crate) use self::produce::unit::{AppendUnit, PendingAppends, WaitFor};
+pub(crate) use self::pubsub::PubSubService;
+pub(crate) use self::pubsub::{Ending, LinkResponses, NamedStream, WorkLinks};
 pub(crate) use self::queues::{
     QueueService, SettleFailure, WorkEvent, WorkSession, check_settle_delay,
     status_of as queue_status,
@@ -211,6 +214,7 @@ pub(crate) struct Service {
     groups: Arc<GroupService>,
     topics: Arc<TopicService>,
     queues: Arc<QueueService>,
+    pubsub: Arc<PubSubService>,
     dead_letters: Arc<DeadLetterService>,
     share: Arc<ShareService>,
     configs: Arc<ConfigService>,
@@ -305,6 +309,10 @@ impl Service {
 
     pub(crate) fn queues(&self) -> &Arc<QueueService> {
         &self.queues
+    }
+
+    pub(crate) fn pubsub(&self) -> &Arc<PubSubService> {
+        &self.pubsub
     }
 
     pub(crate) fn dead_letters(&self) -> &Arc<DeadLetterService> {

@@ -7,9 +7,9 @@ use super::{
     AccessService, AuditWriter, Authenticator, BackupService, ClusterService, ConfigService,
     ConsumeService, CursorService, DeadLetterService, DryRunService, GroupService,
     InspectionService, Internals, MirrorService, MonitoringService, OffsetService,
-    PartitionService, ProduceService, Provider, QueueService, QuotaService, RemoteService,
-    RequestService, ScheduleService, SchemaService, Service, ShareService, TopicService,
-    TransactionService,
+    PartitionService, ProduceService, Provider, PubSubService, QueueService, QuotaService,
+    RemoteService, RequestService, ScheduleService, SchemaService, Service, ShareService,
+    TopicService, TransactionService,
 };
 use crate::traces::Traces;
 
@@ -36,9 +36,10 @@ impl Service {
         let cursors = CursorService::new(&shared, &quotas, &partitions, &consume, &schemas);
         let offsets = OffsetService::new(&shared, &partitions, &cursors);
         let transactions = TransactionService::new(&shared, &cluster, &offsets);
-        let groups = GroupService::new(&shared, &partitions, &consume, &offsets, &transactions);
+        let groups = GroupService::new(&shared, &partitions, &consume, &transactions);
         let topics = TopicService::new(&shared, &partitions, &cluster, &offsets);
         let queues = QueueService::new(&shared, &quotas, &cluster, &consume, &schemas, &topics);
+        let pubsub = PubSubService::new(&shared, &quotas, &produce, &cursors, &queues);
         let dead_letters =
             DeadLetterService::new(&shared, &partitions, &consume, &produce, &offsets, &queues);
         let share = ShareService::new(&shared, &quotas, &partitions, &queues);
@@ -104,6 +105,7 @@ impl Service {
             groups,
             topics,
             queues,
+            pubsub,
             dead_letters,
             share,
             configs,

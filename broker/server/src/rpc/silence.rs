@@ -5,6 +5,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -12,9 +13,16 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::KEEPALIVE_TIMEOUT;
+use super::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use crate::env::Clock;
 use crate::net::Socket;
+
+/// How long a server lets a connection be idle before it sends a ping. A subscriber's events return
+/// long before its connection is closed, so its silence must be noticed early.
+pub(super) const PING_INTERVAL: Duration = Duration::from_secs(4);
+/// How long a server waits for the acknowledgement before it closes the connection.
+pub(super) const PING_TIMEOUT: Duration =
+    KEEPALIVE_INTERVAL.saturating_add(KEEPALIVE_TIMEOUT).saturating_sub(PING_INTERVAL);
 
 /// The time of a connection's last input: data, its end, or an error. It is in each request's
 /// extensions, and reads no clock until it is started.
@@ -24,6 +32,7 @@ pub(super) struct SilenceTimer(Arc<OnceLock<Started>>);
 struct Started {
     clock: Arc<dyn Clock>,
     last_input_at: Mutex<Duration>,
+    is_reported: AtomicBool,
 }
 
 impl SilenceTimer {
@@ -31,18 +40,39 @@ impl SilenceTimer {
         self.0.get_or_init(|| Started {
             clock: Arc::clone(clock),
             last_input_at: Mutex::new(clock.monotonic()),
+            is_reported: AtomicBool::new(false),
         });
     }
 
     /// Whether the client has been silent for too long to have caused what just happened.
     pub(super) fn is_silent(&self) -> bool {
-        self.0.get().is_some_and(|Started { clock, last_input_at }| {
-            clock.monotonic().saturating_sub(*last_input_at.lock()) > KEEPALIVE_TIMEOUT / 2
+        let is_reported = self.0.get().is_some_and(|it| it.is_reported.load(Ordering::Acquire));
+        is_reported || self.silence() > KEEPALIVE_TIMEOUT / 2
+    }
+
+    /// Completes once the client has sent nothing for `time`, and so has ignored a ping.
+    pub(super) async fn wait_for_silence(&self, time: Duration) {
+        debug_assert!(time > PING_INTERVAL, "an idle client is silent between two pings");
+        while let Some(left) = time.checked_sub(self.silence()) {
+            tokio::time::sleep(left).await;
+        }
+    }
+
+    fn silence(&self) -> Duration {
+        self.0.get().map_or(Duration::ZERO, |Started { clock, last_input_at, .. }| {
+            clock.monotonic().saturating_sub(*last_input_at.lock())
         })
     }
 
+    /// Records that the node which forwards this connection's calls has found its client silent.
+    pub(super) fn mark_silent(&self) {
+        if let Some(started) = self.0.get() {
+            started.is_reported.store(true, Ordering::Release);
+        }
+    }
+
     fn reset(&self) {
-        if let Some(Started { clock, last_input_at }) = self.0.get() {
+        if let Some(Started { clock, last_input_at, .. }) = self.0.get() {
             *last_input_at.lock() = clock.monotonic();
         }
     }

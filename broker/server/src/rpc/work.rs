@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use highwater_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -23,18 +23,22 @@ use crate::service::{SettleFailure, WorkEvent, WorkSession};
 /// The capacity of the queue to the connection: one message being sent, and one being prepared.
 const QUEUED_MAX: usize = 2;
 
+/// The requests of a stream, from a connection or from a subscription on this node.
+pub(super) type Requests = dyn Stream<Item = Result<v1::WorkRequest, Status>> + Send + Unpin;
+/// A response with its memory, or the status that ends the stream.
+pub(super) type Outbound = Result<(v1::WorkResponse, Reservation), Status>;
+
 /// Starts the task of a stream.
 pub(super) async fn serve(
     context: ListenerContext,
     request: tonic::Request<Streaming<v1::WorkRequest>>,
 ) -> Result<tonic::Response<ResponseStream<v1::WorkResponse>>, Status> {
     let (caller, time_left) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    let (outbound, responses) = mpsc::channel(QUEUED_MAX);
     let guard = context.service.metrics.stream_opened("work");
     let tasks = context.service.tasks.clone();
     let silence = request.extensions().get::<SilenceTimer>().cloned().unwrap_or_default();
     silence.start(&context.service.clock);
-    let client = Client { context, outbound };
+    let (client, responses) = Client::new(context);
     tasks.spawn(async move {
         let _guard = guard;
         let mut stopping = client.context.service.cluster().watch_stopping();
@@ -82,12 +86,17 @@ pub(super) fn to_wire(
 }
 
 /// The sending side of one stream.
-struct Client {
-    context: ListenerContext,
-    outbound: mpsc::Sender<Result<(v1::WorkResponse, Reservation), Status>>,
+pub(super) struct Client {
+    pub(super) context: ListenerContext,
+    pub(super) outbound: mpsc::Sender<Outbound>,
 }
 
 impl Client {
+    pub(super) fn new(context: ListenerContext) -> (Self, mpsc::Receiver<Outbound>) {
+        let (outbound, responses) = mpsc::channel(QUEUED_MAX);
+        (Self { context, outbound }, responses)
+    }
+
     /// Serves the stream. Its session is stored in `slot`, so that it outlives a cancellation.
     async fn run(
         &self,
@@ -95,15 +104,32 @@ impl Client {
         mut inbound: Streaming<v1::WorkRequest>,
         slot: &mut Option<WorkSession>,
     ) -> Result<(), Status> {
-        let open = match inbound.message().await? {
-            Some(v1::WorkRequest { message: Some(Request::Open(open)) }) => open,
-            Some(_) => return Err(self.invalid("must be the first message")),
-            None => return Ok(()),
-        };
+        let Some(open) = self.read_open(&mut inbound).await? else { return Ok(()) };
         let caller = with_client_info(caller, open.client.as_ref());
         let session =
             Arc::clone(self.context.service.queues()).open_work_session(caller, &open).await;
         let session = slot.insert(session.map_err(|error| self.status(error))?);
+        self.relay(session, &mut inbound).await
+    }
+
+    /// Reads the first request. Returns `None` if the stream has ended without one.
+    pub(super) async fn read_open(
+        &self,
+        inbound: &mut Requests,
+    ) -> Result<Option<v1::WorkOpen>, Status> {
+        match inbound.next().await.transpose()? {
+            Some(v1::WorkRequest { message: Some(Request::Open(open)) }) => Ok(Some(open)),
+            Some(_) => Err(self.invalid("must be the first message")),
+            None => Ok(None),
+        }
+    }
+
+    /// Passes requests to the session and sends its responses, until the requests end.
+    pub(super) async fn relay(
+        &self,
+        session: &mut WorkSession,
+        inbound: &mut Requests,
+    ) -> Result<(), Status> {
         loop {
             self.send_events(session).await?;
             let has_capacity = session.has_capacity();
@@ -111,7 +137,7 @@ impl Client {
                 // Steps come first, so that a pull is attempted before the next one ends it.
                 biased;
                 due = session.due() => session.advance(due).await,
-                request = inbound.message(), if has_capacity => match request?.map(|it| it.message) {
+                request = inbound.next(), if has_capacity => match request.transpose()?.map(|it| it.message) {
                     Some(Some(Request::Pull(pull))) => session.pull(&pull),
                     Some(Some(Request::Settle(settle))) => session.settle(settle),
                     Some(Some(Request::Close(_))) => break session.release_on_end(),
@@ -154,7 +180,7 @@ impl Client {
         self.status(BrokerError::InvalidArgument { field: "open".into(), why: why.into() })
     }
 
-    fn status(&self, error: BrokerError) -> Status {
+    pub(super) fn status(&self, error: BrokerError) -> Status {
         self.context.status(&error.into())
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::TryFutureExt;
 use highwater_proto::v1;
+use tokio::sync::watch;
 
 use super::{QueueService, check_max};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
@@ -23,6 +24,8 @@ const BYTES_MAX: u64 = 2 << 20;
 pub(super) const EMPTY_BACKOFF: Duration = Duration::from_millis(20);
 /// A shorter wait between a lock's start and its response is like the network's delay.
 const NEGLIGIBLE_WAIT: Duration = Duration::from_millis(250);
+/// The longest that a shutdown waits for named subscriptions to release their messages.
+const SUBSCRIPTIONS_WAIT_MAX: Duration = Duration::from_secs(3);
 
 pub(super) fn parse_wait(wait_ms: u32) -> Result<Duration, BrokerError> {
     check_max("wait_ms_max", wait_ms as usize, WAIT_MS_MAX)?;
@@ -49,12 +52,12 @@ fn records(messages: &[v1::QueueMessage]) -> impl Iterator<Item = &v1::FetchedRe
 }
 
 /// The memory of the messages' records, which byte limits count. It exceeds their encoded size.
-pub(super) fn held_bytes(messages: &[v1::QueueMessage]) -> usize {
+pub(in crate::service) fn held_bytes(messages: &[v1::QueueMessage]) -> usize {
     records(messages).map(memory_bytes).sum()
 }
 
 /// The size of the messages' keys, values and headers, which quotas and metrics count.
-pub(super) fn payload_bytes(messages: &[v1::QueueMessage]) -> usize {
+pub(in crate::service) fn payload_bytes(messages: &[v1::QueueMessage]) -> usize {
     let overhead = |record: &v1::FetchedRecord| {
         size_of::<v1::FetchedRecord>() + record.headers.len() * size_of::<v1::Header>()
     };
@@ -148,7 +151,16 @@ impl QueueService {
 
     /// Makes sure that a shutdown leaves no message locked that no worker has received.
     pub(crate) async fn flush_locks_before_stopping(&self) {
+        self.subscriptions_end.send_replace(true);
+        // A subscription has released its messages when it drops its receiver.
+        _ = tokio::time::timeout(SUBSCRIPTIONS_WAIT_MAX, self.subscriptions_end.closed()).await;
         self.queues.prepare_to_stop().await;
+    }
+
+    /// Returns a receiver that is set when named subscriptions must end. The node's shutdown waits
+    /// until it is dropped.
+    pub(in crate::service) fn watch_subscriptions_end(&self) -> watch::Receiver<bool> {
+        self.subscriptions_end.subscribe()
     }
 
     fn count_messages(&self, queue: &QueueView, partition: u32, messages: &[v1::QueueMessage]) {

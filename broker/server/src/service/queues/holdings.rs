@@ -36,6 +36,14 @@ impl Holdings {
         }
     }
 
+    /// Records that the worker holds nothing elsewhere. The message that it drained for may have
+    /// gone to another worker, and its later pulls must not wait for that.
+    pub(super) fn end_drain_if_empty(&mut self, now: Duration) {
+        if self.is_empty(now) {
+            self.drain_until = Duration::ZERO;
+        }
+    }
+
     /// Checks the estimate if it keeps messages from the worker. Locks also end without a
     /// settlement on this stream: in a single request, or when their partition moves.
     pub(super) fn verify(&mut self, now: Duration, has_locks: impl FnOnce() -> bool) {
@@ -108,5 +116,7 @@ mod tests {
         assert!(!holdings.may_receive(start, false) && holdings.may_receive(DRAIN_MAX, false));
         holdings.settled(start, LOCK, &settlement(v1::SettleAction::Retry));
         assert!(holdings.may_receive(start, false) && !holdings.may_receive(start, true));
+        holdings.end_drain_if_empty(start);
+        assert!(holdings.may_receive(start, true));
     }
 }

@@ -22,9 +22,12 @@ mod workers;
 use std::sync::Arc;
 
 use highwater_proto::v1;
+use tokio::sync::watch;
 
 pub(super) use self::dead_letter_users::DeadLetterRole;
+pub(super) use self::delivery::{held_bytes, payload_bytes};
 pub(crate) use self::describe::status_of;
+pub(super) use self::settle::REASON_BYTES_MAX;
 pub(crate) use self::settle::{SettleFailure, check_settle_delay};
 pub(crate) use self::work::{WorkEvent, WorkSession};
 use self::workers::ConnectedWorkers;
@@ -69,6 +72,7 @@ pub(crate) struct QueueService {
     topics: Arc<TopicService>,
     statistics_cache: Invalidation,
     queue_workers: ConnectedWorkers,
+    subscriptions_end: watch::Sender<bool>,
 }
 
 impl QueueService {
@@ -97,6 +101,7 @@ impl QueueService {
             topics: Arc::clone(topics),
             statistics_cache: shared.statistics_cache.clone(),
             queue_workers: ConnectedWorkers::default(),
+            subscriptions_end: watch::Sender::new(false),
         })
     }
 
@@ -184,7 +189,7 @@ impl QueueService {
 }
 
 /// Returns the name that operators see for a worker: the one that it chose, or else its identity.
-fn worker_name<'a>(principal: &'a Principal, chosen: &'a str) -> &'a str {
+pub(super) fn worker_name<'a>(principal: &'a Principal, chosen: &'a str) -> &'a str {
     let identity = match principal.auth_method() {
         AuthMethod::Anonymous => principal.host(),
         _ => principal.name(),

@@ -32,7 +32,7 @@ impl QueueService {
     }
 
     /// Returns the live leaders of a topic's partitions.
-    pub(super) fn live_leaders(&self, topic: &TopicView) -> BTreeSet<NodeId> {
+    pub(in crate::service) fn live_leaders(&self, topic: &TopicView) -> BTreeSet<NodeId> {
         topic.partitions.iter().filter_map(|partition| self.live_leader(partition)).collect()
     }
 

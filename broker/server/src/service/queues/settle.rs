@@ -22,7 +22,7 @@ use crate::service::error::invalid;
 use crate::service::{CallError, FaultPoint};
 
 /// The length to which a reason is cut before it is copied for each partition.
-const REASON_BYTES_MAX: usize = 1_024;
+pub(in crate::service) const REASON_BYTES_MAX: usize = 1_024;
 
 /// Receipts whose action failed for one cause.
 #[derive(Debug)]

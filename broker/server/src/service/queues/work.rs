@@ -76,7 +76,8 @@ struct Pull {
 /// A worker's session on this node. Dropping it reports the worker as gone.
 pub(crate) struct WorkSession {
     service: Arc<QueueService>,
-    principal: Principal,
+    /// The user whose quota the deliveries count against, unless a subscription charges it.
+    payer: Option<Principal>,
     queue: Arc<QueueView>,
     worker: Worker,
     stream_id: u64,
@@ -110,11 +111,28 @@ impl QueueService {
         open: &v1::WorkOpen,
     ) -> Result<WorkSession, BrokerError> {
         let queue = self.queue_to_consume(&principal, &open.queue, open.queue_id).await?;
-        if open.worker_id == 0 {
+        let worker = Worker::stream(open.worker_id, worker_name(&principal, chosen_name(open)));
+        self.start_session(queue, worker, Some(principal))
+    }
+
+    /// Starts the session of a named subscription, which its own node has authorized.
+    pub(crate) async fn open_work_session_for_node(
+        self: Arc<Self>,
+        open: &v1::WorkOpen,
+    ) -> Result<WorkSession, BrokerError> {
+        let queue = self.find_queue(&open.queue, open.queue_id).await?;
+        self.start_session(queue, Worker::stream(open.worker_id, chosen_name(open)), None)
+    }
+
+    fn start_session(
+        self: Arc<Self>,
+        queue: Arc<QueueView>,
+        worker: Worker,
+        payer: Option<Principal>,
+    ) -> Result<WorkSession, BrokerError> {
+        if worker.id == 0 {
             return Err(invalid("worker_id", "must be a random number other than 0"));
         }
-        let chosen_name = open.client.as_ref().map_or("", |client| &client.client_id);
-        let worker = Worker::stream(open.worker_id, worker_name(&principal, chosen_name));
         let stream_id = self.queue_workers.add(queue.id, Arc::clone(&worker.name));
         let mut session = WorkSession {
             stream_id,
@@ -134,13 +152,17 @@ impl QueueService {
             last_event_at: self.clock.monotonic(),
             disconnect: Disconnect::Broken,
             service: self,
-            principal,
+            payer,
             queue,
             worker: worker.on_stream(stream_id),
         };
         session.refresh()?;
         Ok(session)
     }
+}
+
+fn chosen_name(open: &v1::WorkOpen) -> &str {
+    open.client.as_ref().map_or("", |client| &client.client_id)
 }
 
 impl WorkSession {
@@ -154,6 +176,9 @@ impl WorkSession {
         let wait = parse_wait(pull.wait_ms_max)?;
         self.expire_pull();
         self.verify_holdings();
+        if pull.count_max > 0 && !pull.is_busy_elsewhere {
+            self.holdings.end_drain_if_empty(self.service.clock.monotonic());
+        }
         self.is_announced = false;
         self.pull = Some(Pull {
             count_max: RECEIPTS_MAX.min(pull.count_max as usize),
@@ -252,10 +277,13 @@ impl WorkSession {
         match &mut self.pull {
             Some(Pull { prepaying: Some(_), .. }) => {}
             Some(pull) if has_messages => {
-                if self.service.quotas.rate(&self.principal, Limit::ConsumeBytes).is_none() {
+                let quotas = &self.service.quotas;
+                let has_quota =
+                    |payer: &&Principal| quotas.rate(payer, Limit::ConsumeBytes).is_some();
+                let Some(principal) = self.payer.as_ref().filter(has_quota).cloned() else {
                     return Some(Step::Acquire(Ok(PrepaidQuota::default())));
-                }
-                let (service, principal) = (Arc::clone(&self.service), self.principal.clone());
+                };
+                let service = Arc::clone(&self.service);
                 let bytes_max = pull.bytes_max;
                 let prepaying =
                     async move { service.quotas.prepay_read(&principal, bytes_max).await };

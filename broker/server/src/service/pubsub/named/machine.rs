@@ -1,0 +1,466 @@
+//! The decisions of one stream of a named subscription: which events it holds, when their locks are
+//! renewed, and how it ends.
+//!
+//! This is a state machine: its driver supplies the time and the responses, and sends the requests.
+//!
+//! - The client never has more than `in_flight_max` events that are neither settled nor lost.
+//! - An event that a leader has locked for the stream is renewed until it is settled, released or
+//!   lost, or the stream breaks. One that the client never got is released without a failure.
+//! - A response has the events of one pull only, because leaders keep suspects apart by response.
+
+mod pulls;
+mod settlements;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
+
+use highwater_proto::v1::work_request::Message as Request;
+use highwater_proto::v1::{self, QueueReceipt, SettleAction};
+
+use self::pulls::Pulls;
+use self::settlements::{Renewal, SETTLE_TIMEOUT, Settlements};
+use super::receipts::{self, Action, ValidSettlement};
+use crate::budget::Reservation;
+use crate::cluster::{NodeId, QueueId};
+use crate::service::memory_bytes;
+
+/// Locks are renewed three times within their duration, and at least this often: a new leader waits
+/// only 2 s for them.
+const RENEWAL_INTERVAL_MAX: Duration = Duration::from_millis(333);
+/// A lock that no leader has confirmed for this long is reported as lost.
+const UNCONFIRMED_MAX: Duration = Duration::from_secs(10);
+/// How long an event that arrived without a free slot waits for one, before another stream gets it.
+const SURPLUS_WAIT_MAX: Duration = Duration::from_millis(250);
+/// The limits of a response, which together stay below gRPC's default of 4 MiB. A larger event is
+/// sent alone.
+const RESPONSE_EVENT_BYTES_MAX: usize = 3 << 20;
+const RESPONSE_RECEIPTS_MAX: usize = 5_000;
+/// What a delivery adds to its record's size at most.
+const DELIVERY_OVERHEAD_BYTES: usize = 128;
+/// How long the client of a stopping node may still settle its events.
+const STOP_GRACE: Duration = Duration::from_millis(500);
+/// When the node ends a stream, its events return after this delay. The client may still be handling
+/// them, and can acknowledge them on its next stream.
+const INTERRUPTED_DELAY_MS: u32 = 1_000;
+/// How long a stream that the node ends, or that broke, waits for its last settlements.
+const INTERRUPTED_WAIT_MAX: Duration = Duration::from_secs(2);
+const BROKEN_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Why a stream ends, which decides what happens to the events that its client holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// The client closed its sending side. They are released.
+    Closed,
+    /// The node stops. The client has a moment to settle them, and the rest are released.
+    Stopping,
+    /// The node ends the stream, through no fault of the events. They are released.
+    Interrupted,
+    /// The client is gone or broke the protocol. Each counts a failure, unless it is settled soon.
+    Broken,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Delivering,
+    /// The client gets no more events, and may settle those that it has.
+    Stopping {
+        until: Duration,
+    },
+    /// The client holds nothing, and the last settlements await their leaders.
+    Flushing {
+        until: Duration,
+        is_clean: bool,
+    },
+    Ended {
+        is_clean: bool,
+    },
+}
+
+#[derive(Debug)]
+struct Lock {
+    is_sent: bool,
+    confirmed_at: Duration,
+}
+
+/// The events of one pull that the client has not got yet. Never empty.
+#[derive(Debug)]
+struct Arrival {
+    messages: VecDeque<v1::QueueMessage>,
+    memory: Reservation,
+}
+
+/// A delivery from a leader.
+#[derive(Debug)]
+pub(super) struct Pulled {
+    pub(super) delivery: v1::WorkDelivery,
+    /// Whether the pull's size limit may have cut it short.
+    pub(super) fills_bytes: bool,
+    /// `None` if the node has no memory for it.
+    pub(super) memory: Option<Reservation>,
+}
+
+/// The contents of the next response to the client.
+#[derive(Debug, Default)]
+pub(super) struct Output {
+    pub(super) messages: Vec<v1::QueueMessage>,
+    pub(super) settled: Vec<String>,
+    pub(super) lost: Vec<String>,
+    pub(super) memory: Reservation,
+}
+
+/// What the machine needs to know about its queue.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct QueueTraits {
+    pub(super) partitions: u32,
+    /// Whether no delivery depends on an acknowledgement.
+    pub(super) may_defer_acks: bool,
+}
+
+/// The state of one stream.
+#[derive(Debug)]
+pub(super) struct Machine {
+    queue_id: QueueId,
+    pub(super) queue: QueueTraits,
+    in_flight_max: usize,
+    phase: Phase,
+    /// The events that the client holds, and those in `arrivals`.
+    locks: HashMap<QueueReceipt, Lock>,
+    /// The number of locks that the client holds.
+    sent: usize,
+    arrivals: VecDeque<Arrival>,
+    /// When to release the events beyond `in_flight_max`, while there are any.
+    release_surplus_at: Option<Duration>,
+    renewal_interval: Duration,
+    renew_at: Duration,
+    pulls: Pulls,
+    settlements: Settlements,
+}
+
+impl Machine {
+    pub(super) fn new(queue_id: QueueId, in_flight_max: usize) -> Self {
+        Self {
+            queue_id,
+            queue: QueueTraits::default(),
+            in_flight_max,
+            phase: Phase::Delivering,
+            locks: HashMap::new(),
+            sent: 0,
+            arrivals: VecDeque::new(),
+            release_surplus_at: None,
+            renewal_interval: RENEWAL_INTERVAL_MAX,
+            renew_at: Duration::ZERO,
+            pulls: Pulls::new(in_flight_max),
+            settlements: Settlements::default(),
+        }
+    }
+
+    /// Whether `node` has reported that it leads partitions.
+    pub(super) fn has_partitions(&self, node: NodeId) -> bool {
+        self.settlements.has_partitions(node)
+    }
+
+    pub(super) fn lacks_a_leader(&self) -> bool {
+        self.settlements.routed_partitions() < self.queue.partitions as usize
+    }
+
+    pub(super) fn on_assignment(&mut self, now: Duration, node: NodeId, partitions: Vec<u32>) {
+        self.pulls.on_assignment(node, !partitions.is_empty());
+        self.settlements.on_assignment(node, partitions.into_iter().collect());
+        // A new leader or link keeps the locks only if they are reported to it.
+        self.renew_at = now;
+    }
+
+    pub(super) fn on_ready(&mut self, node: NodeId) {
+        self.pulls.on_ready(node);
+    }
+
+    pub(super) fn on_link_ended(&mut self, node: NodeId) {
+        self.pulls.on_link_ended(node);
+        self.settlements.on_link_ended(node);
+    }
+
+    pub(super) fn on_delivery(&mut self, now: Duration, node: NodeId, pulled: Pulled) {
+        let Pulled { delivery, fills_bytes, memory } = pulled;
+        let is_wanted = self.pulls.on_delivery(now, node, &delivery, fills_bytes, self.locks.len());
+        let mut messages = delivery.messages;
+        let Some(memory) = memory.filter(|_| is_wanted && self.phase == Phase::Delivering) else {
+            let receipts = messages.iter().filter_map(|message| message.receipt);
+            return receipts.for_each(|receipt| self.release(now, receipt, 0));
+        };
+        let had_locks = !self.locks.is_empty();
+        messages.retain(|message| match message.receipt {
+            Some(receipt) if !self.locks.contains_key(&receipt) => {
+                self.locks.insert(receipt, Lock { is_sent: false, confirmed_at: now });
+                true
+            }
+            _ => false,
+        });
+        if messages.is_empty() {
+            return;
+        }
+        self.arrivals.push_back(Arrival { messages: messages.into(), memory });
+        self.renewal_interval =
+            RENEWAL_INTERVAL_MAX.min(Duration::from_millis((delivery.lock_ms / 3).max(1)));
+        let renew_at = now + self.renewal_interval;
+        self.renew_at = if had_locks { self.renew_at.min(renew_at) } else { renew_at };
+    }
+
+    pub(super) fn on_settled(&mut self, now: Duration, node: NodeId, settled: v1::WorkSettled) {
+        for (receipt, renewal) in self.settlements.on_settled(now, node, settled) {
+            match (renewal, self.locks.get_mut(&receipt)) {
+                (Renewal::Confirmed, Some(lock)) => lock.confirmed_at = now,
+                (Renewal::Lost, Some(_)) => self.lose(receipt),
+                (Renewal::Unconfirmed, _) | (_, None) => {}
+            }
+        }
+        self.drop_unlocked_arrivals();
+    }
+
+    /// Whether to read another request of the client. Not reading applies backpressure.
+    pub(super) fn accepts_settlements(&self) -> bool {
+        matches!(self.phase, Phase::Delivering | Phase::Stopping { .. })
+            && self.settlements.has_capacity()
+    }
+
+    /// Takes the settlements of one request. Their leaders judge the receipts, so those of an
+    /// earlier stream, and repeated ones, need no rules here.
+    pub(super) fn settle(&mut self, now: Duration, settlements: Vec<ValidSettlement>) {
+        self.settlements.on_client_request(now);
+        for ValidSettlement { text, queue_id, receipt, action } in settlements {
+            let is_known = receipt.partition < self.queue.partitions
+                || self.settlements.has_route(receipt.partition);
+            if queue_id == self.queue_id && is_known {
+                self.unlock(receipt);
+                self.settlements.add(now, receipt, action, Some(text));
+            } else {
+                self.settlements.reports.lost.push_back(text);
+            }
+        }
+        self.drop_unlocked_arrivals();
+    }
+
+    /// Stops renewing a lock. Returns whether the client had its event.
+    fn unlock(&mut self, receipt: QueueReceipt) -> bool {
+        let was_sent = self.locks.remove(&receipt).is_some_and(|lock| lock.is_sent);
+        self.sent -= usize::from(was_sent);
+        was_sent
+    }
+
+    fn lose(&mut self, receipt: QueueReceipt) {
+        if self.unlock(receipt) {
+            self.settlements.reports.lost.push_back(receipts::encode(self.queue_id, &receipt));
+        }
+    }
+
+    fn release(&mut self, now: Duration, receipt: QueueReceipt, delay_ms: u32) {
+        self.unlock(receipt);
+        self.settlements.add(now, receipt, Action::new(SettleAction::Release, delay_ms), None);
+    }
+
+    fn unsent(&self) -> usize {
+        self.arrivals.iter().map(|arrival| arrival.messages.len()).sum()
+    }
+
+    fn drop_unlocked_arrivals(&mut self) {
+        if self.sent + self.unsent() == self.locks.len() {
+            return;
+        }
+        self.arrivals.retain_mut(|Arrival { messages, .. }| {
+            messages
+                .retain(|message| message.receipt.is_some_and(|it| self.locks.contains_key(&it)));
+            !messages.is_empty()
+        });
+        debug_assert_eq!(self.sent + self.unsent(), self.locks.len());
+    }
+
+    /// Releases the latest `count` events that the client has not got, or all of them.
+    fn release_unsent(&mut self, now: Duration, count: usize) {
+        let messages = self.arrivals.iter().flat_map(|arrival| &arrival.messages);
+        let latest: Vec<_> = messages.rev().take(count).filter_map(|it| it.receipt).collect();
+        latest.into_iter().rev().for_each(|receipt| self.release(now, receipt, 0));
+        self.drop_unlocked_arrivals();
+    }
+
+    /// Begins to end the stream. A later call can only shorten the time that this takes.
+    pub(super) fn end(&mut self, now: Duration, ending: Ending) {
+        self.release_unsent(now, usize::MAX);
+        self.pulls.cancel_waiting(now);
+        let until = now
+            + match ending {
+                Ending::Closed => SETTLE_TIMEOUT,
+                Ending::Stopping | Ending::Interrupted => INTERRUPTED_WAIT_MAX,
+                Ending::Broken => BROKEN_WAIT_MAX,
+            };
+        self.phase = match (self.phase, ending) {
+            (Phase::Delivering, Ending::Stopping) => Phase::Stopping { until: now + STOP_GRACE },
+            (Phase::Delivering, Ending::Closed) => {
+                self.release_held(now, 0);
+                Phase::Flushing { until, is_clean: true }
+            }
+            (Phase::Delivering, Ending::Broken) => {
+                self.locks.clear();
+                self.sent = 0;
+                Phase::Flushing { until, is_clean: false }
+            }
+            (Phase::Delivering, Ending::Interrupted) | (Phase::Stopping { .. }, _) => {
+                self.release_held(now, INTERRUPTED_DELAY_MS);
+                Phase::Flushing { until: now + INTERRUPTED_WAIT_MAX, is_clean: true }
+            }
+            (Phase::Flushing { until: earlier, is_clean }, _) => {
+                Phase::Flushing { until: until.min(earlier), is_clean }
+            }
+            (ended @ Phase::Ended { .. }, _) => ended,
+        };
+    }
+
+    /// Releases each lock by its receipt. Closing the links would miss one whose leader is changing.
+    fn release_held(&mut self, now: Duration, delay_ms: u32) {
+        let held: Vec<QueueReceipt> = self.locks.keys().copied().collect();
+        held.into_iter().for_each(|receipt| self.release(now, receipt, delay_ms));
+    }
+
+    /// Ends the stream now, and reports the pending settlements as lost.
+    pub(super) fn abort(&mut self, now: Duration) {
+        self.end(now, Ending::Interrupted);
+        self.settlements.give_up();
+        if let Phase::Flushing { is_clean, .. } = self.phase {
+            self.phase = Phase::Ended { is_clean };
+        }
+    }
+
+    /// Whether nothing remains to be done but to send the last responses.
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self.phase, Phase::Ended { .. })
+    }
+
+    /// Whether the leaders should release whatever they still have locked for the stream.
+    pub(super) fn has_ended_cleanly(&self) -> bool {
+        self.phase == Phase::Ended { is_clean: true }
+    }
+
+    /// Does what is due, and returns the requests to send in this order. Call it after other
+    /// inputs, and at [`Self::next_deadline`].
+    pub(super) fn advance(
+        &mut self,
+        now: Duration,
+        may_pull: bool,
+    ) -> impl Iterator<Item = (NodeId, Request)> {
+        if let Phase::Stopping { until } = self.phase
+            && (now >= until || self.locks.is_empty())
+        {
+            self.end(now, Ending::Interrupted);
+        }
+        self.release_surplus(now);
+        self.renew(now);
+        let is_delivering = self.phase == Phase::Delivering;
+        let may_defer = is_delivering && self.queue.may_defer_acks && !self.pulls.is_isolating();
+        self.settlements.send(now, may_defer);
+        // An event that has a slot and still waits means that the client is not reading.
+        if is_delivering && may_pull && !self.has_deliveries() {
+            self.pulls.pull(now, self.locks.len());
+        }
+        if let Phase::Flushing { until, .. } = self.phase
+            && (now >= until || (self.settlements.is_empty() && now >= self.pulls.answered_at()))
+        {
+            self.abort(now);
+        }
+        // A leader must learn of the settlements before a pull claims that the client is idle.
+        let settles = self.settlements.take_requests().map(|(to, it)| (to, Request::Settle(it)));
+        settles.chain(self.pulls.take_requests().map(|(to, it)| (to, Request::Pull(it))))
+    }
+
+    fn release_surplus(&mut self, now: Duration) {
+        let surplus = self.locks.len().saturating_sub(self.in_flight_max);
+        if surplus == 0 {
+            self.release_surplus_at = None;
+        } else if now >= *self.release_surplus_at.get_or_insert(now + SURPLUS_WAIT_MAX) {
+            self.release_unsent(now, surplus);
+            self.release_surplus_at = None;
+        }
+    }
+
+    fn renew(&mut self, now: Duration) {
+        if self.locks.is_empty() || now < self.renew_at {
+            return;
+        }
+        self.renew_at = now + self.renewal_interval;
+        let overdue = self.locks.iter().filter(|(_, it)| now >= it.confirmed_at + UNCONFIRMED_MAX);
+        let overdue: Vec<QueueReceipt> = overdue.map(|(receipt, _)| *receipt).collect();
+        overdue.into_iter().for_each(|receipt| self.lose(receipt));
+        self.drop_unlocked_arrivals();
+        self.settlements.renew(self.locks.keys().copied());
+    }
+
+    /// Returns when [`Self::advance`], which has just been called, has more to do.
+    pub(super) fn next_deadline(&self, now: Duration) -> Option<Duration> {
+        let (phase, answered) = match self.phase {
+            Phase::Delivering | Phase::Ended { .. } => (None, None),
+            Phase::Stopping { until } => (Some(until), None),
+            Phase::Flushing { until, .. } => (Some(until), Some(self.pulls.answered_at())),
+        };
+        let renewal = (!self.locks.is_empty()).then_some(self.renew_at);
+        let own = [phase, answered, renewal, self.release_surplus_at].into_iter().flatten();
+        let all = own.chain(self.pulls.deadlines()).chain(self.settlements.deadlines());
+        all.filter(|deadline| *deadline > now).min()
+    }
+
+    fn has_deliveries(&self) -> bool {
+        !self.arrivals.is_empty() && self.sent < self.in_flight_max
+    }
+
+    pub(super) fn has_output(&self) -> bool {
+        self.has_deliveries() || self.settlements.reports.count() > 0
+    }
+
+    /// Returns the next response. From now on, the client holds its events.
+    pub(super) fn take_output(&mut self) -> Option<Output> {
+        if !self.has_output() {
+            return None;
+        }
+        let take = |receipts: &mut VecDeque<String>| -> Vec<String> {
+            receipts.drain(..receipts.len().min(RESPONSE_RECEIPTS_MAX)).collect()
+        };
+        let reports = &mut self.settlements.reports;
+        let (settled, lost) = (take(&mut reports.settled), take(&mut reports.lost));
+        let has_reports = !(settled.is_empty() && lost.is_empty());
+        let mut output = Output { settled, lost, ..Output::default() };
+        // The client must learn of a lost lock before another event takes its slot.
+        let Some(arrival) = self.arrivals.front_mut().filter(|_| reports.lost.is_empty()) else {
+            return Some(output);
+        };
+        let mut bytes = 0;
+        while self.sent < self.in_flight_max
+            && let Some(message) = arrival.messages.front()
+        {
+            bytes += message.record.as_ref().map_or(0, memory_bytes) + DELIVERY_OVERHEAD_BYTES;
+            if bytes > RESPONSE_EVENT_BYTES_MAX && (has_reports || !output.messages.is_empty()) {
+                break;
+            }
+            let lock = message.receipt.and_then(|receipt| self.locks.get_mut(&receipt));
+            lock.expect("an event that has arrived has a lock").is_sent = true;
+            self.sent += 1;
+            output.messages.extend(arrival.messages.pop_front());
+        }
+        if arrival.messages.is_empty() {
+            output.memory = std::mem::take(&mut arrival.memory);
+            self.arrivals.pop_front();
+        }
+        Some(output)
+    }
+
+    #[cfg(test)]
+    fn check_invariants(&self) {
+        assert!(self.sent <= self.in_flight_max);
+        assert_eq!(self.sent, self.locks.values().filter(|lock| lock.is_sent).count());
+        assert_eq!(self.sent + self.unsent(), self.locks.len());
+        assert!(self.arrivals.iter().all(|arrival| !arrival.messages.is_empty()));
+        match self.phase {
+            Phase::Delivering => {}
+            Phase::Stopping { .. } => assert!(self.arrivals.is_empty()),
+            Phase::Flushing { .. } | Phase::Ended { .. } => assert!(self.locks.is_empty()),
+        }
+        self.settlements.check_invariants();
+    }
+}

@@ -14,7 +14,7 @@ use crate::env::Tasks;
 use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, Source, Visibility};
 
-/// The size of one read from the log.
+/// The size of a sequential read from the log. Other reads take one batch.
 const READ_BYTES: u64 = 128 << 10;
 /// The cache exceeds this size only by the batch in use and by one read.
 const CACHE_BYTES_MAX: usize = 1 << 20;
@@ -67,6 +67,9 @@ pub(super) struct Reader {
     /// Whether it decodes only the requested records, because a filter rejects those between them.
     is_sparse: bool,
     cursor: Option<Cursor>,
+    /// Where the last read from the log ended, and the highest such offset.
+    last_read_end: u64,
+    highest_read_end: u64,
     /// When the cache was first seen unused since its last use.
     idle_since: Option<Duration>,
 }
@@ -92,6 +95,8 @@ impl Reader {
             cache_bytes: 0,
             is_sparse: false,
             cursor: None,
+            last_read_end: 0,
+            highest_read_end: 0,
             idle_since: None,
         }
     }
@@ -230,7 +235,13 @@ impl Reader {
         if let Some(end) = self.cached(offset) {
             return Ok(Some(end));
         }
-        let read = self.handle.read_visible(offset, READ_BYTES, Source::Leader, self.visibility)?;
+        // With order by key, the ready messages are scattered over more than the cache holds.
+        // Reading ahead of each would verify batches that are evicted before they are needed.
+        let is_scattered = offset < self.highest_read_end && offset != self.last_read_end;
+        let bytes_max = if is_scattered { 1 } else { READ_BYTES };
+        let read = self.handle.read_visible(offset, bytes_max, Source::Leader, self.visibility)?;
+        self.last_read_end = read.next_offset;
+        self.highest_read_end = self.highest_read_end.max(read.next_offset);
         self.evict(None);
         let mut start = offset;
         for entry in read.entries {

@@ -12,6 +12,7 @@ mod changes;
 mod dead_letters;
 mod deliver;
 mod describe;
+mod disconnect;
 mod exclude;
 mod hand_off;
 #[cfg(test)]
@@ -64,6 +65,8 @@ use crate::replica::{QueueStates, ReplicaView, Visibility};
 
 /// The feature level from which entries may store locks, and count compacted messages.
 pub(super) const STORED_LOCKS_LEVEL: u32 = 7;
+/// The feature level from which a failed message may store an outage.
+pub(super) const OUTAGES_LEVEL: u32 = 8;
 /// For how long after a majority has responded the leader may grant and confirm locks.
 const LEADER_LEASE: Duration = Duration::from_secs(1);
 /// For how long a worker may rely on a lock after it requested the last confirmation.
@@ -148,6 +151,8 @@ struct Context {
     is_stopping: bool,
     /// Whether the cluster has reached [`STORED_LOCKS_LEVEL`].
     stores_locks: bool,
+    /// Whether it has reached [`OUTAGES_LEVEL`].
+    stores_outages: bool,
     /// How much of the shared limit on unfinished messages the other queues use.
     unacked_elsewhere: u64,
     /// This queue's part of [`LOOK_AHEAD_MAX`], if it has order by key.
@@ -157,6 +162,11 @@ struct Context {
 }
 
 impl Context {
+    fn set_feature_level(&mut self, level: u32) {
+        self.stores_locks = level >= STORED_LOCKS_LEVEL;
+        self.stores_outages = level >= OUTAGES_LEVEL;
+    }
+
     fn has_lease(&self) -> bool {
         self.now.monotonic < self.lease_until
     }
@@ -192,8 +202,8 @@ impl Machine {
         log: LogBounds,
     ) -> Self {
         let hand_off = HandOff::after_takeover(stored.hand_off.is_some());
-        let stores_locks = definitions.feature_level >= STORED_LOCKS_LEVEL;
-        let context = Context { takeover, now, log, stores_locks, ..Context::default() };
+        let mut context = Context { takeover, now, log, ..Context::default() };
+        context.set_feature_level(definitions.feature_level);
         let (mut queues, mut deleted) = (BTreeMap::new(), Vec::new());
         for (id, state) in stored.by_id {
             let Some(definition) = definitions.by_id.get(&id) else {
@@ -221,7 +231,7 @@ impl Machine {
         start_offsets: &BTreeMap<QueueId, u64>,
     ) {
         self.metadata_index = definitions.metadata_index;
-        self.context.stores_locks = definitions.feature_level >= STORED_LOCKS_LEVEL;
+        self.context.set_feature_level(definitions.feature_level);
         let deleted = self.queues.extract_if(.., |id, _| !definitions.by_id.contains_key(id));
         self.deleted.extend(deleted.map(|(id, _)| id));
         for (id, definition) in &definitions.by_id {
@@ -287,7 +297,8 @@ impl Machine {
     }
 
     /// Stops granting stored locks, and ends the reservations. Once that is committed, a shutdown
-    /// leaves no message locked that no worker has received.
+    /// leaves no message locked that no worker has received. From now on no lock expires, and no
+    /// worker counts as lost, because the node itself disconnects them.
     pub(super) fn prepare_to_stop(&mut self) {
         self.context.is_stopping = true;
         self.queues.values_mut().for_each(Queue::end_reservation);

@@ -58,13 +58,13 @@ pub mod limits {
     pub const HAND_OFF_BYTES_MAX: usize = 256 << 10;
 }
 
-/// An upper bound on the encoded state. Each unfinished message may have a `FailedMessage` (39
+/// An upper bound on the encoded state. Each unfinished message may have a `FailedMessage` (43
 /// bytes without its reason) and a lock (52 without its worker's name), and precede a finished range.
 /// The length of that range takes at most 8 bytes on average, because all of them add up to less
 /// than 2^63.
 pub(crate) const QUEUES_BYTES_MAX: usize = {
     use limits::*;
-    let message = 39 + 52 + WORKER_NAME_BYTES_MAX + 1 + 8;
+    let message = 43 + 52 + WORKER_NAME_BYTES_MAX + 1 + 8;
     let queue = 260 + 9 * (LETTERS_PER_INTENT_MAX + 2 * REDRIVEN_RANGES_MAX);
     UNFINISHED_MAX * message + REASONS_BYTES_MAX + QUEUES_MAX * queue + HAND_OFF_BYTES_MAX
 };

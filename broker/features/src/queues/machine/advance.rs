@@ -139,7 +139,8 @@ impl Queue {
             let expiries = self.locks.values().map(|lock| lock.expires_at);
             let next = expiries.chain(self.backoffs.values().copied()).min();
             self.next_timer = next.map(|at| at.max(now + TIMER_RESOLUTION));
-            self.next_orphan = self.locks.values().filter_map(|lock| lock.orphaned_until).min();
+            self.next_orphan =
+                self.locks.values().filter_map(|lock| Some(lock.orphan?.until)).min();
         }
         self.pass_when_due();
     }

@@ -274,7 +274,7 @@ impl Queue {
             expires_at,
             limit_at,
             reliance,
-            orphaned_until: None,
+            orphan: None,
             durability: Durability::Memory,
         }
     }

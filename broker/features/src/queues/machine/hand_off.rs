@@ -10,10 +10,11 @@ use std::time::Duration;
 use highwater_proto::internal::{HandedOffLocks, HandedOffWorker, QueueHandOff};
 use prost::Message as _;
 
+use super::disconnect::Cause;
 use super::messages::{Worker, WorkerKind};
 use super::queue::{Durability, Lock, Queue};
 use super::stamp::Stamp;
-use super::{GRACE_PERIOD, LOCK_RELIANCE, Machine};
+use super::{LOCK_RELIANCE, Machine};
 use crate::cluster::QueueId;
 use crate::replica::queue_limits::HAND_OFF_BYTES_MAX;
 
@@ -184,9 +185,7 @@ impl Queue {
                     limit_at: now + Duration::from_millis(locks.limit_in_ms),
                     reliance: LOCK_RELIANCE,
                     durability: Durability::Memory,
-                    orphaned_until: handed_off
-                        .has_stream
-                        .then_some(self.context.running + GRACE_PERIOD),
+                    orphan: handed_off.has_stream.then(|| self.new_orphan(Cause::HandOff)),
                 };
                 for offset in locks.offset..locks.offset.saturating_add(locks.count.into()) {
                     self.advance_frontier(offset + 1);

@@ -109,8 +109,8 @@ impl Queue {
             assert!(!self.is_exhausted(offset) && !self.backoffs.contains_key(&offset));
             assert!(lock.expires_at <= lock.limit_at);
             self.check_timer(lock.expires_at);
-            if let Some(until) = lock.orphaned_until {
-                assert!(self.next_orphan.is_some_and(|next| next <= until));
+            if let Some(orphan) = lock.orphan {
+                assert!(self.next_orphan.is_some_and(|next| next <= orphan.until));
             }
             if lock.durability != Durability::Memory {
                 let is_marked =
@@ -128,6 +128,7 @@ impl Queue {
     }
 
     fn check_failures(&self) {
+        assert!(self.state.failed().values().all(|failed| failed.outage <= failed.failures));
         for (&offset, &end) in &self.backoffs {
             assert!(self.failure(offset).is_some() && !self.is_exhausted(offset));
             assert!(!self.is_changing(offset), "{offset} is delayed while it changes");

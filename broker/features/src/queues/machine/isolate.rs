@@ -17,8 +17,8 @@ const NEXT_TO_LAST_MAX: usize = 16;
 impl Queue {
     /// Returns whether the message has failed, and has at most `count` deliveries left.
     fn is_within_last(&self, offset: u64, count: u32) -> bool {
-        self.failures(offset)
-            >= self.definition.settings.max_deliveries.saturating_sub(count).max(1)
+        let failures = self.failures(offset);
+        failures > 0 && failures.saturating_add(count) >= self.deliveries_max(offset)
     }
 
     fn lost_workers(&self, offset: u64) -> u32 {
@@ -27,9 +27,10 @@ impl Queue {
 
     pub(super) fn is_suspect(&self, offset: u64) -> bool {
         self.failure(offset).is_some_and(|it| {
-            it.failures >= SUSPECT_FAILURES
+            let own_failures = it.failures.saturating_sub(u32::from(it.outage > 0));
+            own_failures >= SUSPECT_FAILURES
                 || it.lost_workers >= LOST_WORKERS_MAX
-                || self.is_within_last(offset, 2)
+                || (own_failures > 0 && self.is_within_last(offset, 2))
         })
     }
 

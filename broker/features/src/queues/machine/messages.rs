@@ -84,7 +84,8 @@ impl Availability {
 pub enum Disconnect {
     /// It shut down. Its messages are released without counting a failure.
     Clean,
-    /// Its stream broke. Its locks last for the grace period, unless it extends them.
+    /// Its stream broke. Its locks last for the grace period, unless it extends them. It then counts
+    /// as lost, unless the streams of other workers broke at the same time.
     Broken,
     /// It stopped responding, and may still be working. Its locks last until they expire, and are
     /// stored, because it could not report them to a new leader.

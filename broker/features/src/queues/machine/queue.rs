@@ -15,6 +15,7 @@ use highwater_proto::internal::{
 
 use super::changes::Changes;
 use super::dead_letters::DeadLetters;
+use super::disconnect::Orphan;
 use super::keys::Keys;
 use super::messages::Worker;
 use super::reservation::Reservation;
@@ -50,8 +51,8 @@ pub(super) struct Lock {
     /// For how long its worker relies on a confirmation. The worker does not learn of a shorter
     /// `lock` setting, so every extension lasts at least this long.
     pub(super) reliance: Duration,
-    /// While its worker has no stream: the running time at which that worker counts as lost.
-    pub(super) orphaned_until: Option<Duration>,
+    /// Set while its worker has no stream to this leader.
+    pub(super) orphan: Option<Orphan>,
     pub(super) durability: Durability,
 }
 
@@ -93,6 +94,8 @@ pub(in crate::queues) struct Queue {
     pub(super) next_timer: Option<Duration>,
     /// No orphaned lock ends before this running time.
     pub(super) next_orphan: Option<Duration>,
+    /// The worker whose stream broke last, and when.
+    pub(super) last_break: Option<(Worker, Duration)>,
     pub(super) grace: Grace,
     pub(super) keys: Keys,
     /// With order by key: the messages whose keys are not known yet.
@@ -125,6 +128,7 @@ impl Queue {
             backoffs: BTreeMap::new(),
             next_timer: None,
             next_orphan: None,
+            last_break: None,
             grace: Grace::default(),
             keys: Keys::default(),
             unscanned: OffsetSet::default(),
@@ -429,7 +433,7 @@ impl Queue {
             self.suspects.locked_alone.insert(offset);
         }
         self.set_timer(lock.expires_at);
-        self.next_orphan = self.next_orphan.into_iter().chain(lock.orphaned_until).min();
+        self.next_orphan = self.next_orphan.into_iter().chain(lock.orphan.map(|it| it.until)).min();
         self.locks.insert(offset, lock);
     }
 

@@ -49,7 +49,7 @@ impl Queue {
                 expires_at: until + settings.lock,
                 limit_at: until + settings.lock_max,
                 reliance: settings.lock,
-                orphaned_until: None,
+                orphan: None,
                 durability: Durability::Reserved,
             };
             self.locked_offsets(&offsets, &lock)

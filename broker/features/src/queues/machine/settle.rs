@@ -1,17 +1,16 @@
-//! Ends and extends locks: by a worker's action, by its disconnection, or by time.
+//! Ends and extends locks: by a worker's action, or by time.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use highwater_proto::internal::{FailedMessage, FailedMessageState};
 
-use super::messages::{
-    Action, Disconnect, Outcome, Receipt, Settlement, Worker, WorkerKind, shortened,
-};
+use super::LOCK_RELIANCE;
+use super::disconnect::Cause;
+use super::messages::{Action, Outcome, Receipt, Settlement, Worker, WorkerKind, shortened};
 use super::queue::{Durability, Queue};
 use super::stamp::Stamp;
 use super::suspects::LOST_WORKERS_MAX;
-use super::{GRACE_PERIOD, LOCK_RELIANCE};
 use crate::backoff::Backoff;
 use crate::cluster::{OnFailure, QUEUE_DELAYS, QueueOrder};
 
@@ -22,11 +21,12 @@ const REASON_ROOM_DIVISOR: usize = 128;
 
 /// Why a delivery failed.
 #[derive(Clone, Copy)]
-enum Failure<'a> {
+pub(super) enum Failure<'a> {
     Retried { delay: Option<Duration>, reason: &'a str },
     Rejected { reason: &'a str },
     LockExpired { kind: WorkerKind },
     WorkerLost,
+    Outage,
 }
 
 impl Queue {
@@ -99,7 +99,7 @@ impl Queue {
     /// Returns whether another worker may hold a newer lock that it has not reported yet. A leader
     /// stores a failure before it redelivers a message that it has locked. But it redelivers without
     /// a trace those that earlier leaders locked, and an operator can reset the count of failures.
-    fn is_disputable(&self, offset: u64, stamp: Stamp) -> bool {
+    pub(super) fn is_disputable(&self, offset: u64, stamp: Stamp) -> bool {
         self.grace.offsets.contains(offset)
             && self.locks.get(&offset).is_none_or(|lock| lock.durability == Durability::Memory)
             && !(stamp.has_epoch(self.context.takeover.previous_epoch)
@@ -179,7 +179,7 @@ impl Queue {
         if (lock.worker.kind, worker.kind) != (WorkerKind::Request, WorkerKind::Request) {
             lock.worker.clone_from(worker);
         }
-        lock.orphaned_until = None;
+        lock.orphan = None;
         lock.expires_at = lock.expires_at.max(lock.limit_at.min(now + duration));
         let (stamp, expires_at) = (lock.stamp, lock.expires_at);
         if expires_at < now + duration.min(LOCK_RELIANCE) {
@@ -212,9 +212,10 @@ impl Queue {
         self.store_failure(FailedMessage { offset, delay_ms: delay_ms(delay), ..before }, &reason);
     }
 
-    fn fail(&mut self, offset: u64, failure: Failure<'_>) {
+    pub(super) fn fail(&mut self, offset: u64, failure: Failure<'_>) {
         debug_assert!(self.locks.contains_key(&offset), "{offset} fails without a lock");
-        if self.is_suspect(offset) {
+        let is_outage = matches!(failure, Failure::Outage);
+        if self.is_suspect(offset) && !is_outage {
             self.suspects.successes = 0;
         }
         let settings = &self.definition.settings;
@@ -227,9 +228,10 @@ impl Queue {
             Failure::Rejected { reason } => (Duration::ZERO, reason),
             Failure::LockExpired { .. } => (Duration::ZERO, "the lock expired"),
             Failure::WorkerLost => (Duration::ZERO, "the worker disconnected"),
+            Failure::Outage => (Duration::ZERO, "several workers disconnected at once"),
         };
-        let is_exhausted =
-            matches!(failure, Failure::Rejected { .. }) || failures >= settings.max_deliveries;
+        let is_exhausted = matches!(failure, Failure::Rejected { .. })
+            || (!is_outage && failures >= self.deliveries_max(offset));
         let (state, delay) = match settings.on_failure {
             _ if !is_exhausted => (FailedMessageState::Delayed, delay),
             OnFailure::DeadLetter => (FailedMessageState::DeadLettering, Duration::ZERO),
@@ -249,6 +251,7 @@ impl Queue {
             state: state.into(),
             failures,
             lost_workers: lost_workers.min(LOST_WORKERS_MAX),
+            outage: if is_outage { failures } else { self.outage(offset) },
             delay_ms: delay_ms(delay),
             ..FailedMessage::default()
         };
@@ -284,55 +287,29 @@ impl Queue {
         self.long_reasons.get(&offset).map_or(stored, |reason| reason)
     }
 
-    pub(in crate::queues) fn disconnect(&mut self, worker: &Worker, how: Disconnect) {
-        self.suspects.draining.take_if(|(draining, _)| draining.is(worker));
-        // The worker may have moved locks to a new stream before the old one is seen to be broken.
-        let has_moved = |holder: &Worker| {
-            matches!(how, Disconnect::Broken | Disconnect::Silent)
-                && holder.stream_id != worker.stream_id
-        };
-        let held = self
-            .locks
-            .iter()
-            .filter(|(_, lock)| lock.worker.is(worker) && !has_moved(&lock.worker));
-        let held: Vec<u64> = held.map(|(offset, _)| *offset).collect();
-        for offset in held {
-            match how {
-                Disconnect::Clean => self.release(offset, Duration::ZERO),
-                Disconnect::Lost => self.fail(offset, Failure::WorkerLost),
-                Disconnect::Silent => {
-                    if self.context.stores_locks
-                        && !self.is_disputable(offset, self.locks[&offset].stamp)
-                    {
-                        self.set_durability(offset, Durability::Stored);
-                    }
-                }
-                Disconnect::Broken => {
-                    let until = self.context.running + GRACE_PERIOD;
-                    self.next_orphan.get_or_insert(until);
-                    self.locks
-                        .entry(offset)
-                        .and_modify(|it| _ = it.orphaned_until.get_or_insert(until));
-                }
-            }
-        }
-    }
-
     pub(super) fn expire_locks(&mut self) {
+        if self.context.is_stopping {
+            // The workers cannot extend their locks here any more. The next leader decides.
+            return;
+        }
         let (now, running) = (self.now(), self.context.running);
-        let ended = self.locks.iter().filter_map(|(offset, lock)| match lock.orphaned_until {
-            Some(until) if until <= running || lock.expires_at <= now => {
-                Some((*offset, Failure::WorkerLost))
-            }
-            _ => (lock.expires_at <= now)
-                .then_some((*offset, Failure::LockExpired { kind: lock.worker.kind })),
+        let ended = self.locks.iter().filter(|(_, lock)| {
+            lock.expires_at <= now || lock.orphan.is_some_and(|orphan| orphan.until <= running)
         });
-        for (offset, failure) in ended.collect::<Vec<_>>() {
-            match self.locks[&offset].durability {
+        for offset in ended.map(|(offset, _)| *offset).collect::<Vec<_>>() {
+            let lock = &self.locks[&offset];
+            let kind = lock.worker.kind;
+            match (lock.durability, lock.orphan.map(|orphan| orphan.cause)) {
                 // No worker is known to have received it.
-                Durability::Reserved => self.release(offset, Duration::ZERO),
-                Durability::Stored if self.is_storing_lock(offset) => {}
-                Durability::Stored | Durability::Memory => self.fail(offset, failure),
+                (Durability::Reserved, _) => self.release(offset, Duration::ZERO),
+                (Durability::Stored, _) if self.is_storing_lock(offset) => {}
+                // Only an earlier leader's lock may end without a trace: see `is_disputable`.
+                (_, Some(Cause::HandOff)) => self.release(offset, Duration::ZERO),
+                (_, Some(Cause::Outage)) if self.may_excuse(offset) => {
+                    self.fail(offset, Failure::Outage);
+                }
+                (_, Some(Cause::Outage | Cause::Break)) => self.fail(offset, Failure::WorkerLost),
+                (_, None) => self.fail(offset, Failure::LockExpired { kind }),
             }
         }
     }

@@ -130,7 +130,7 @@ impl Queue {
             expires_at,
             limit_at: expires_at + Duration::from_millis(stored.extendable_ms.into()),
             reliance,
-            orphaned_until: None,
+            orphan: None,
             durability,
         }
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{
     Action, Availability, Definition, Definitions, Delivery, Exclusion, Exclusions, LogBounds,
-    Machine, Next, Outcome, Queue, Receipt, STORED_LOCKS_LEVEL, Settlement, SurveyRequest,
-    Takeover, Worker,
+    Machine, Next, OUTAGES_LEVEL, Outcome, Queue, Receipt, Settlement, SurveyRequest, Takeover,
+    Worker,
 };
 use crate::cluster::{QueueId, QueueSettings};
 use crate::coordinator::Now;
@@ -111,8 +111,7 @@ pub(super) struct TestPartition {
 impl TestPartition {
     /// Creates a partition with one started queue, whose settings `configure` changes.
     pub(super) fn new(configure: impl FnOnce(&mut QueueSettings)) -> Self {
-        let definitions =
-            Definitions { feature_level: STORED_LOCKS_LEVEL, ..Definitions::default() };
+        let definitions = Definitions { feature_level: OUTAGES_LEVEL, ..Definitions::default() };
         let takeover = Takeover { leader_epoch: 1, ..Takeover::default() };
         let (stored, now, log) = Default::default();
         let mut partition = Self {

@@ -1,5 +1,6 @@
 //! Tests of the rules of a queue, one at a time.
 
+mod disconnect;
 mod filters;
 mod purge;
 mod stored_locks;

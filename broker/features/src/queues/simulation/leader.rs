@@ -25,6 +25,8 @@ use crate::time::TOLERANCE_MS;
 
 /// The dead-letter topic rejects the messages whose offset is a multiple of this.
 const REJECTED_OFFSETS: u64 = 11;
+/// How long no stream reaches a leader after all have broken. It exceeds the grace period.
+const OUTAGE: Duration = Duration::from_millis(2_500);
 
 /// An entry that is being written.
 struct Write {
@@ -65,6 +67,9 @@ struct Running {
     attempts: BTreeMap<QueueId, (u32, Duration)>,
     /// Each survey's read in flight.
     surveys: BTreeMap<QueueId, SurveyRequest>,
+    /// The streaming workers that have sent a request, by ID.
+    streams: BTreeMap<u64, Worker>,
+    outage_until: Duration,
     wants_transfer: bool,
     operator: Operator,
 }
@@ -165,6 +170,8 @@ impl Leader {
             replies: Vec::new(),
             attempts: BTreeMap::new(),
             surveys: BTreeMap::new(),
+            streams: BTreeMap::new(),
+            outage_until: Duration::ZERO,
             wants_transfer: false,
             operator: Operator::new(self.epoch),
         }
@@ -345,10 +352,21 @@ impl Running {
     ) -> Option<Response> {
         let (handle, takeover) = (&self.handle, self.takeover);
         let queue = self.machine.queue(id).filter(|queue| queue.is_started())?;
-        if worker.has_stream() && cluster.fault_chance(10) {
-            cluster.count("streams broken");
-            queue.disconnect(worker, Disconnect::Broken);
-            return None;
+        if worker.has_stream() {
+            self.streams.insert(worker.id, worker.clone());
+            if cluster.now() < self.outage_until {
+                return None;
+            }
+            if cluster.fault_chance(10) {
+                cluster.count("streams broken");
+                queue.disconnect(worker, Disconnect::Broken);
+                // An outage would only delay the detection of an injected bug.
+                if context.bug.is_none() && cluster.random().random_ratio(1, 3) {
+                    self.streams.values().for_each(|it| queue.disconnect(it, Disconnect::Broken));
+                    self.outage_until = cluster.now() + OUTAGE;
+                }
+                return None;
+            }
         }
         match request {
             Request::Pull { count } => {

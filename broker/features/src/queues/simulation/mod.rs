@@ -28,7 +28,7 @@ use self::leader::Leader;
 use self::oracle::{Invariant, Oracle};
 use self::worker::Client;
 use super::machine::{
-    Definition, Definitions, Outcome, Receipt, STORED_LOCKS_LEVEL, Settlement, Worker,
+    Definition, Definitions, OUTAGES_LEVEL, Outcome, Receipt, Settlement, Worker,
 };
 use crate::cluster::{KeptFilters, KeptRanges, QueueId, QueueOrder, QueueRetention, QueueSettings};
 use crate::replica::simulation::{Address, Cluster, Delivery, Feature, Phase, Rpcs, poll_now};
@@ -301,7 +301,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        STORED_LOCKS_LEVEL
+        OUTAGES_LEVEL
     }
 
     fn set_up(
@@ -318,7 +318,7 @@ impl Feature for Simulation {
         self.context.letters = add_partition(settings);
         self.context.compaction =
             (random.random::<bool>() && focus.is_none()).then(Compaction::default);
-        self.context.definitions.feature_level = STORED_LOCKS_LEVEL;
+        self.context.definitions.feature_level = OUTAGES_LEVEL;
         for (id, order) in [(KEYED, QueueOrder::Key), (UNORDERED, QueueOrder::None)] {
             let name = id.to_string();
             let retentions =

@@ -35,7 +35,8 @@ pub(super) enum Invariant {
     Q4,
     /// The counts agree with the log, and add up to the offsets below the high watermark.
     Q5,
-    /// An exhausted message is stuck, or is in the dead-letter topic exactly once.
+    /// An exhausted message is stuck, or is in the dead-letter topic exactly once. An outage
+    /// exhausts none.
     Q6,
     /// Only a seek moves a floor backward.
     Q7,
@@ -266,6 +267,11 @@ impl Oracle {
                 FailedMessageState::DeadLettering => State::DeadLettering,
                 FailedMessageState::Stuck => State::Stuck,
             };
+            if failed.outage > 0 && failed.outage == failed.failures {
+                cluster.count("messages excused for an outage");
+                let holds = history.state == State::Open;
+                checks.require(Invariant::Q6, holds, format_args!("an outage exhausts {failed:?}"));
+            }
             history.exhaustions += u32::from(history.state == State::DeadLettering);
         }
         let completed =

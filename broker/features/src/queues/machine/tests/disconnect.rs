@@ -1,0 +1,123 @@
+//! Tests of what broken streams, shutdowns and transfers cost a message.
+
+use super::*;
+use crate::queues::machine::STORED_LOCKS_LEVEL;
+
+fn with_limit(count: usize, max_deliveries: u32) -> TestPartition {
+    with_messages(count, |it| {
+        (it.max_deliveries, it.on_failure) = (max_deliveries, OnFailure::Keep);
+        it.backoff = Duration::ZERO;
+    })
+}
+
+fn counts_of(deliveries: &[Delivery]) -> Vec<u32> {
+    deliveries.iter().map(|delivery| delivery.count).collect()
+}
+
+impl TestPartition {
+    /// Breaks the workers' streams one after another, and waits until their locks have ended.
+    fn break_streams(&mut self, ids: &[u64]) {
+        for id in ids {
+            self.queue().disconnect(&worker(*id), Disconnect::Broken);
+            self.wait(MOMENT);
+        }
+        self.wait(GRACE_PERIOD + SECOND);
+    }
+}
+
+#[test]
+fn after_an_outage_messages_return_together_whatever_their_limit() {
+    for limit in [2, 3, 10] {
+        let mut partition = with_limit(300, limit);
+        (1..=3).for_each(|id| _ = partition.acquire(&worker(id), 100));
+        partition.break_streams(&[1, 2, 3]);
+        partition.transfer();
+        assert_eq!(counts_of(&partition.take(4)), [2; 300], "limit {limit}");
+    }
+}
+
+#[test]
+fn an_outage_does_not_add_to_an_earlier_lost_worker() {
+    let mut partition = with_limit(4, 10);
+    partition.take(1);
+    partition.break_streams(&[1]);
+    partition.take(2);
+    // The other worker may hold the messages of another partition.
+    partition.break_streams(&[3, 2]);
+    assert_eq!(counts_of(&partition.take(4)), [3; 4]);
+}
+
+#[test]
+fn an_outage_exhausts_a_message_only_if_it_may_not_be_delivered_twice() {
+    for (limit, stuck) in [(1, 1), (2, 0), (10, 0)] {
+        let mut partition = with_limit(1, limit);
+        for _ in 1..limit {
+            let delivery = partition.take(1)[0];
+            partition.act(retry(), delivery);
+        }
+        assert_eq!(counts_of(&partition.take(1)), [limit]);
+        partition.break_streams(&[1, 2]);
+        assert_eq!(partition.counts().stuck, stuck, "limit {limit}");
+    }
+}
+
+#[test]
+fn a_message_that_crashes_its_process_is_exhausted_without_the_others() {
+    // A process with several streams looks like an outage, but only once.
+    let cases = [(1, 2, 2), (1, 3, 3), (1, 10, 10), (2, 2, 3), (2, 3, 3), (2, 10, 10)];
+    for (streams, limit, expected) in cases {
+        let (mut partition, mut crashes) = (with_limit(20, limit), 0);
+        for _ in 0..40 {
+            let ids: Vec<u64> = (1..=streams).map(|stream| 10 * crashes + stream).collect();
+            let batch = partition.take(ids[0]);
+            if offsets(&batch).contains(&7) {
+                crashes += 1;
+                partition.break_streams(&ids);
+            } else {
+                batch.iter().for_each(|it| _ = partition.act(Action::Acknowledge, *it));
+            }
+        }
+        let QueueCounts { acknowledged, stuck, .. } = partition.counts();
+        assert_eq!((acknowledged, stuck, crashes), (19, 1, expected), "{streams}, limit {limit}");
+    }
+}
+
+#[test]
+fn an_outage_is_not_stored_below_its_feature_level() {
+    let mut partition = with_limit(1, 10);
+    partition.definitions.feature_level = STORED_LOCKS_LEVEL;
+    partition.alter(|_| {});
+    partition.take(1);
+    partition.break_streams(&[1, 2]);
+    let failed = &partition.state().failed()[&0];
+    assert_eq!((failed.lost_workers, failed.outage), (1, 0));
+}
+
+#[test]
+fn a_lock_that_is_not_reported_after_a_transfer_costs_no_delivery() {
+    let mut partition = with_limit(2, 1);
+    let old = partition.take(1);
+    partition.transfer();
+    assert_eq!(offsets(&partition.take(2)), NONE);
+    partition.wait(GRACE_PERIOD + SECOND);
+    assert_eq!(counts_of(&partition.take(2)), [1, 1]);
+    assert_eq!(partition.act(Action::Extend, old[0]), Outcome::Stale);
+}
+
+#[test]
+fn a_slow_shutdown_costs_no_delivery() {
+    let ends: [fn(&mut TestPartition); 2] = [TestPartition::transfer, TestPartition::fail_over];
+    for end in ends {
+        let (mut partition, member) = (with_limit(3, 1), Worker::member("a"));
+        partition.alter(|settings| settings.lock = SECOND);
+        for holder in [&worker(1), &worker(2), &member] {
+            partition.acquire(holder, 1);
+        }
+        partition.observe().prepare_to_stop();
+        partition.queue().disconnect(&member, Disconnect::Lost);
+        partition.break_streams(&[1]);
+        end(&mut partition);
+        partition.wait(GRACE_PERIOD + SECOND);
+        assert_eq!(counts_of(&partition.take(3)), [1, 1, 1]);
+    }
+}

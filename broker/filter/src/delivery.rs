@@ -33,6 +33,13 @@ impl DeliveryFilter {
         &self.0.text
     }
 
+    /// Whether both have the same terms in the same alternatives, whatever their order, spacing and
+    /// spelling. Filters that differ otherwise may still select the same events.
+    pub fn has_same_terms(&self, other: &Self) -> bool {
+        let is_same = |one: &Vec<Term>, other: &Vec<Term>| is_same_set(one, other, Term::eq);
+        is_same_set(&self.0.alternatives, &other.0.alternatives, is_same)
+    }
+
     /// Whether an event with this key and these headers matches.
     pub fn matches<'a>(
         &self,
@@ -47,6 +54,11 @@ impl DeliveryFilter {
         };
         self.0.alternatives.iter().any(|terms| terms.iter().all(&matches))
     }
+}
+
+fn is_same_set<T>(one: &[T], other: &[T], is_same: impl Fn(&T, &T) -> bool) -> bool {
+    let includes = |all: &[T], some: &[T]| some.iter().all(|a| all.iter().any(|b| is_same(a, b)));
+    includes(one, other) && includes(other, one)
 }
 
 impl PartialEq for DeliveryFilter {

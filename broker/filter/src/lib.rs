@@ -78,7 +78,7 @@ pub enum Part<'a> {
     Header(&'a str),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 struct Term {
     scope: Scope,
     test: Test,
@@ -95,7 +95,7 @@ enum Scope {
     Field(Vec<Segment>),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 enum Test {
     Contains(Needle),
     Lacks(Needle),
@@ -118,7 +118,7 @@ enum Comparison {
 }
 
 /// The right side of a comparison.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 struct Operand {
     /// The operand without its quotes.
     text: String,

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 /// Text to search for.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Needle {
     /// The text in lowercase, and the ways in which JSON encoders escape it.
     spellings: Vec<String>,

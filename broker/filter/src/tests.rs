@@ -354,3 +354,24 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn delivery_filters_have_the_same_terms_whatever_their_order_and_spelling() {
+    let parse = |text| crate::DeliveryFilter::parse(text).unwrap().unwrap();
+    let filter = parse("type=placed key=a OR header.region=eu");
+    for same in [
+        " type=placed   key=a  or header.region=eu",
+        "header.region=\"eu\" OR key=a AND header.ce_type=placed",
+    ] {
+        assert!(filter.has_same_terms(&parse(same)), "{same}");
+    }
+    for other in [
+        "type=placed key=a",
+        "type=placed key=A OR header.region=eu",
+        "type=placed key!=a OR header.region=eu",
+        "type=placed OR key=a header.region=eu",
+    ] {
+        assert!(!filter.has_same_terms(&parse(other)), "{other}");
+        assert!(!parse(other).has_same_terms(&filter), "{other}");
+    }
+}

@@ -16,6 +16,8 @@ pub enum QueueErrorKind {
     TopicDeleted,
     /// The receipt's lock is lost.
     StaleReceipt,
+    /// A subscription's queue has another topic, order or filter than the subscriber requests.
+    Mismatch,
 }
 
 impl QueueErrorKind {
@@ -53,6 +55,7 @@ impl QueueErrorKind {
             Self::Exists => "QUEUE_EXISTS",
             Self::TopicDeleted => "QUEUE_TOPIC_DELETED",
             Self::StaleReceipt => "STALE_RECEIPT",
+            Self::Mismatch => "QUEUE_MISMATCH",
         }
     }
 }

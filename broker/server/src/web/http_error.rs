@@ -61,6 +61,7 @@ fn status(reason: &str) -> StatusCode {
         | "TOO_LATE"
         | "QUEUE_EXISTS"
         | "QUEUE_TOPIC_DELETED"
+        | "QUEUE_MISMATCH"
         | "STALE_RECEIPT"
         | "READ_ONLY_TOPIC"
         | "PROMOTE_REFUSED"

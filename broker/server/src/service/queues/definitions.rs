@@ -41,22 +41,33 @@ impl QueueService {
         principal: &Principal,
         request: v1::QueueServiceCreateRequest,
     ) -> Result<v1::QueueServiceCreateResponse, CallError> {
-        let node = self.authorize_creation(principal, &request).await?;
-        let mut creation = self.validate_new_queue(&request).await?;
+        let (queue, is_new) = self.define(principal, &request).await?;
+        self.started_queue(&queue, is_new, request.if_not_exists).await
+    }
+
+    /// Creates a queue and its dead-letter topic, and does not wait for the partitions to start it.
+    /// Also returns whether the queue is new.
+    pub(in crate::service) async fn define(
+        &self,
+        principal: &Principal,
+        request: &v1::QueueServiceCreateRequest,
+    ) -> Result<(Arc<QueueView>, bool), BrokerError> {
+        let node = self.authorize_creation(principal, request).await?;
+        let mut creation = self.validate_new_queue(request).await?;
         if let Creation::New(queue) = &mut creation {
             let users = self.dead_letter_users(principal, DeadLetterRole::Owner);
             Arc::make_mut(queue).dead_letter_users = users.unwrap_or_default();
             self.authorize_retention(principal, queue)?;
             self.prepare_dead_letter_topic(principal, queue, request.validate_only).await?;
         }
-        let (queue, is_new) = self.store_queue(&node, creation, &request).await?;
+        let (queue, is_new) = self.store_queue(&node, creation, request).await?;
         if is_new && !request.validate_only {
             let settings = queue.overrides.iter().map(|(key, value)| format!(", {key} {value}"));
             let change = format!("created on topic {}{}", queue.topic, String::from_iter(settings));
             self.audit_queue(principal, Operation::CREATE, &queue.name, change);
             self.topics.retain_letters_of_queue(Some(principal), &queue).await;
         }
-        self.started_queue(&queue, is_new, request.if_not_exists).await
+        Ok((queue, is_new))
     }
 
     /// Creates a queue without checking permissions, and without its dead-letter topic.

@@ -1,0 +1,189 @@
+//! Finds the queue of a named subscription, or creates it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use highwater_filter::DeliveryFilter;
+use highwater_proto::pubsub::v1::Open;
+use highwater_proto::v1::{self, position::At};
+
+use super::PubSubService;
+use super::start::parse_start;
+use crate::access::{Principal, Resource, Right};
+use crate::cluster::{QueueOrder, QueueSettings, QueueView, check_topic_name};
+use crate::error::{BrokerError, QueueErrorKind};
+use crate::service::error::invalid;
+use crate::service::{CallError, StartPosition, reject_internal_topic};
+
+/// After this long without the metadata leader, a queue that this node knows is opened anyway.
+const CONFIRM_WAIT_MAX: Duration = Duration::from_millis(500);
+
+impl PubSubService {
+    /// Returns the queue that `open` names, and creates it if it is missing. A new queue's start is
+    /// fixed by then, so it misses nothing that is published afterwards.
+    pub(crate) async fn open_subscription(
+        &self,
+        principal: &Principal,
+        open: &Open,
+    ) -> Result<Arc<QueueView>, CallError> {
+        check_topic_name(&open.topic)?;
+        self.authorizer.authorize(
+            principal,
+            Right::Consume,
+            Resource::Queue(&open.subscription),
+        )?;
+        self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&open.topic))?;
+        reject_internal_topic(&open.topic)?;
+        let filter = DeliveryFilter::parse(&open.filter)
+            .map_err(|why| invalid("filter", why.to_string()))?;
+        let start = parse_start(&open.topic, &open.start, self.clock.wall_ms())?;
+        if let Some(StartPosition::Cursor(cursor)) = &start {
+            self.cursors.check_cursor(cursor).boxed().await?;
+            if !cursor.covers_all_partitions {
+                return Err(invalid("start", "is a cursor of only one partition").into());
+            }
+        }
+        let find = || self.matching_queue(principal, open, filter.as_ref());
+
+        // Another node may only just have created, changed or deleted the queue.
+        let confirmed = tokio::time::timeout(CONFIRM_WAIT_MAX, self.node.confirm_metadata()).await;
+        if !matches!(confirmed, Ok(Ok(()))) {
+            if let Ok(Some(queue)) = find() {
+                return Ok(queue);
+            }
+            self.node.confirm_metadata().await?;
+        }
+        if let Some(queue) = find()? {
+            return Ok(queue);
+        }
+        self.create_subscription(principal, open, start).boxed().await?;
+        // If another instance was faster, its queue may differ.
+        let why = || format!("queue '{}' was deleted while it was opened", open.subscription);
+        Ok(find()?.ok_or_else(|| BrokerError::NotReady { why: why() })?)
+    }
+
+    /// Looks up the queue in this node's metadata. Fails if it is not what `open` describes.
+    fn matching_queue(
+        &self,
+        principal: &Principal,
+        open: &Open,
+        filter: Option<&DeliveryFilter>,
+    ) -> Result<Option<Arc<QueueView>>, BrokerError> {
+        let view = self.queues.queues_view()?;
+        let Some(queue) = view.queues.get(&open.subscription) else { return Ok(None) };
+        let differences = if queue.topic == open.topic {
+            self.queues.queue_topic(queue)?;
+            differences(&queue.settings, open.ordered, filter)
+        } else {
+            // The caller may have no permission on that topic, so the filter is not shown.
+            let topic = self.authorizer.reported_name(principal, &queue.topic);
+            vec![format!("its topic is '{topic}', not '{}'", open.topic)]
+        };
+        if differences.is_empty() {
+            return Ok(Some(Arc::clone(queue)));
+        }
+        Err(QueueErrorKind::Mismatch.error(format!(
+            "subscription '{}' exists, but {}; open it as it is, or choose another name",
+            queue.name,
+            differences.join(", and ")
+        )))
+    }
+
+    /// Creates the queue, unless another request does so first.
+    async fn create_subscription(
+        &self,
+        principal: &Principal,
+        open: &Open,
+        start: Option<StartPosition>,
+    ) -> Result<(), CallError> {
+        let mut settings = BTreeMap::new();
+        if open.ordered {
+            settings.insert("order".to_owned(), "key".to_owned());
+        }
+        if !open.filter.trim().is_empty() {
+            settings.insert(QueueSettings::FILTER.to_owned(), open.filter.clone());
+        }
+        let mut request = v1::QueueServiceCreateRequest {
+            name: open.subscription.clone(),
+            topic: open.topic.clone(),
+            settings,
+            if_not_exists: true,
+            ..Default::default()
+        };
+        self.check_new_subscription(&request)?;
+        // A partition without an offset is newer than the cursor, and is read from its start.
+        match start {
+            None => {}
+            // Each leader would resolve the end only when it starts the queue, and every instance
+            // would have to wait for all of them.
+            Some(StartPosition::At(end @ v1::Position { at: Some(At::End(_)) })) => {
+                request.start_offsets =
+                    self.cursors.open(principal, &open.topic, None, end).await?.next;
+            }
+            Some(StartPosition::At(position)) => request.start = Some(position),
+            Some(StartPosition::Cursor(cursor)) => {
+                request.start_offsets = self.cursors.rewind_truncated(&cursor).await?.next;
+            }
+        }
+        match self.queues.define(principal, &request).await {
+            // A queue of another topic has taken the name meanwhile.
+            Err(BrokerError::Queue { kind: QueueErrorKind::Exists, .. }) => Ok(()),
+            defined => Ok(defined.map(drop)?),
+        }
+    }
+
+    /// Rejects a new queue that is invalid, would deliver nothing, or would disturb a share group.
+    fn check_new_subscription(
+        &self,
+        request: &v1::QueueServiceCreateRequest,
+    ) -> Result<(), BrokerError> {
+        let v1::QueueServiceCreateRequest { name, topic, .. } = request;
+        if name.contains(':') {
+            let why = "only the existing queue of a share group can have ':' in its name";
+            return Err(invalid("subscription", why));
+        }
+        self.queues.requested_queue(request)?;
+        self.node.topic(topic, "")?;
+        // A mirrored topic's queues deliver nothing until it is promoted.
+        self.node.check_writable(topic)?;
+        // The group's members would move to the new queue, and lose their progress.
+        let shared = format!("{name}:{topic}");
+        if self.node.shared_view().queues.get(&shared).is_some() {
+            return Err(QueueErrorKind::Mismatch.error(format!(
+                "'{name}' is a share group that reads topic '{topic}'; open its queue '{shared}', \
+                 or choose another name"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Describes how a queue's settings differ from a request's. What the request leaves unset counts
+/// too, because a subscriber that expects every event must not get only some.
+fn differences(
+    settings: &QueueSettings,
+    is_ordered: bool,
+    filter: Option<&DeliveryFilter>,
+) -> Vec<String> {
+    let order = match (settings.order, is_ordered) {
+        (QueueOrder::None, false) | (QueueOrder::Key | QueueOrder::Partition, true) => None,
+        (QueueOrder::None, true) => Some("its order is 'none', not 'key' (ordered is true)"),
+        (QueueOrder::Key, false) => Some("its order is 'key', not 'none' (ordered is false)"),
+        (QueueOrder::Partition, false) => {
+            Some("its order is 'partition', not 'none' (ordered is false)")
+        }
+    };
+    let shown = |filter: Option<&DeliveryFilter>| {
+        filter.map_or_else(|| "empty".to_owned(), |filter| format!("'{}'", filter.as_str()))
+    };
+    let filter = match (settings.filter.as_ref(), filter) {
+        (None, None) => None,
+        (Some(stored), Some(requested)) if stored.has_same_terms(requested) => None,
+        (stored, requested) => {
+            Some(format!("its filter is {}, not {}", shown(stored), shown(requested)))
+        }
+    };
+    order.map(str::to_owned).into_iter().chain(filter).collect()
+}

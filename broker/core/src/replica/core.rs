@@ -258,6 +258,8 @@ pub struct Core {
     /// On a follower: the leader's pending request for an early acknowledgement.
     wants_appended: Option<AppendAckRequest>,
     role_term: (StateRole, u64),
+    /// Whether a leadership transfer waits for pending proposals to commit.
+    is_transfer_held: bool,
     random: SmallRng,
     election_ticks: usize,
     timeout_ticks: usize,
@@ -592,7 +594,10 @@ impl Core {
                     && members.voters.contains(id)
                     && (to.is_some() || progress.recent_active)
             })
-            .max_by_key(|(id, progress)| (progress.matched, **id))
+            // Keep the current target if it is as good, since two candidates could split the vote.
+            .max_by_key(|(id, progress)| {
+                (progress.matched, self.raw.raft.lead_transferee == Some(**id), **id)
+            })
             .map(|(id, _)| *id)?;
         self.raw.transfer_leader(best);
         self.advance(effects);

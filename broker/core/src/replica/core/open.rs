@@ -268,6 +268,7 @@ impl Core {
             group: state.group_id,
             replica: state.replica_id,
             role_term: (StateRole::Follower, u64::MAX),
+            is_transfer_held: false,
             raw,
             log,
             compacted,

@@ -74,10 +74,34 @@ impl Core {
             let applied = self.raw.raft.raft_log.applied;
             self.raw.mut_store().tail.forget_through(applied);
             self.respond_to_reads(effects);
-            if !self.start_read_round() {
+            if !self.start_read_round() && !self.resume_transfer() {
                 return;
             }
         }
+    }
+
+    /// Whether a proposal awaits its commit. If the leader stepped down now, its outcome would be
+    /// unknown.
+    fn has_uncommitted_proposals(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        log.committed < log.last_index() && !self.waiters.is_empty()
+    }
+
+    /// Lets the target of a held transfer campaign, once every proposal has committed. The leader
+    /// accepts none meanwhile. Returns whether raft has a message to send.
+    fn resume_transfer(&mut self) -> bool {
+        if !self.is_transfer_held || self.has_uncommitted_proposals() {
+            return false;
+        }
+        self.is_transfer_held = false;
+        let raft = &mut self.raw.raft;
+        // Raft may have abandoned the transfer, or have chosen a target that is still behind.
+        let has_log = |target: &u64| {
+            raft.prs().get(*target).is_some_and(|it| it.matched == raft.raft_log.last_index())
+        };
+        let Some(target) = raft.lead_transferee.filter(has_log) else { return false };
+        raft.send_timeout_now(target);
+        true
     }
 
     fn process_ready(
@@ -193,6 +217,13 @@ impl Core {
     ) {
         for message in messages {
             debug_assert!(!self.has_unsynced_vote(&message), "{message:?} is sent before its sync");
+            if message.get_msg_type() == MessageType::MsgTimeoutNow {
+                // Raft waits only until the target has the entries, which is not yet a majority.
+                self.is_transfer_held = self.has_uncommitted_proposals();
+                if self.is_transfer_held {
+                    continue;
+                }
+            }
             let wants = wants_appended && message.get_msg_type() == MessageType::MsgAppend;
             effects.messages.push(OutboundMessage { message, wants_appended: wants });
         }

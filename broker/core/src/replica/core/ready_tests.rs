@@ -32,3 +32,16 @@ fn response_without_new_entries_waits_for_the_earlier_sync_and_requests_no_other
     let responses = synced.messages.iter().map(|it| (it.message.get_msg_type(), it.message.index));
     assert_eq!(Vec::from_iter(responses), [(MessageType::MsgAppendResponse, last_index); 2]);
 }
+
+#[test]
+fn leadership_transfer_waits_until_pending_proposals_have_committed() {
+    let mut group = Group::with_size(5, 0);
+    group.publish(1, Acks::QuorumFsync);
+    group.cut = [3, 4, 5].into();
+    let pending = group.publish(1, Acks::QuorumFsync);
+    group.call(1, |core, effects| assert_eq!(core.transfer_leadership(Some(2), effects), Some(2)));
+    assert!(!group.sent.contains(&MessageType::MsgTimeoutNow), "only the target has the entry");
+    group.cut.clear();
+    group.run(|group| group.leader() == Some(2));
+    assert!(group.responses[&pending].is_ok(), "{:?}", group.responses[&pending]);
+}

@@ -29,7 +29,8 @@ x-node: &node
   # Only node1 builds the image, because concurrent builds of one tag collide.
   pull_policy: never
   restart: unless-stopped
-  # Allows time to transfer leadership and fsync before the process exits.
+  # Allows time to transfer leadership and fsync before the process exits. Behind a load balancer,
+  # set HIGHWATER__NODE__SHUTDOWN_DELAY_MS and add that time.
   stop_grace_period: 40s
   healthcheck:
     test: ["CMD", "broker-cli", "--timeout", "2s", "cluster", "health", "--readyz", "127.0.0.1:7422"]

@@ -29,6 +29,8 @@ const EXIT_CONFIG: u8 = 2;
 
 /// How often a node reports to the service manager what it is waiting for.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+/// The time that a shutdown may need beyond `node.shutdown_ms_max`, to sync and close connections.
+const EXIT_TIME_MAX: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
     let command_line = CommandLine::parse();
@@ -176,6 +178,16 @@ async fn serve(config: Config) -> ExitCode {
             return exit_with_error(code, &why);
         }
         name = signals.next() => tracing::info!("{name}: stopping"),
+    }
+    if config.node_shutdown_delay_ms > 0 {
+        let delay = Duration::from_millis(config.node_shutdown_delay_ms);
+        let shutdown = Duration::from_millis(config.node.shutdown_ms_max) + EXIT_TIME_MAX;
+        service_manager::delaying_stop(delay + shutdown);
+        tokio::select! {
+            () = broker.announce_stop() => {}
+            why = broker.wait_fatal() => return exit_with_error(EXIT_FAULT, &why),
+            name = signals.next() => tracing::info!("{name}: ending the shutdown delay early"),
+        }
     }
     service_manager::stopping();
     tokio::select! {

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use highwater_storage::{Disk, RealDisk};
 use highwater_transport::socket_path::SocketPath;
 use parking_lot::Mutex;
@@ -42,6 +42,10 @@ const READY_POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// How long shutdown waits for connections and tasks to finish.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a node with a shutdown delay keeps forwarding for clients that it has disconnected.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long it responds to other nodes after its last transfer, so that they learn the new leaders.
+const DRAIN_TIME_MIN: Duration = Duration::from_millis(250);
 
 /// The dependencies of a broker, which tests can replace.
 #[derive(Clone)]
@@ -80,8 +84,13 @@ pub struct Broker {
     addresses: BoundAddresses,
     http_address: SocketAddr,
     ready: watch::Receiver<bool>,
+    /// Ends the connections of gRPC and HTTP clients. It is set no later than `closing`.
+    disconnecting: watch::Sender<bool>,
     closing: watch::Sender<bool>,
     servers: Servers,
+    /// The tasks of the listeners that `disconnecting` ends.
+    serving_clients: Mutex<Vec<JoinHandle<()>>>,
+    /// The tasks of the other listeners.
     serving: Mutex<Vec<JoinHandle<()>>>,
     streams: Arc<GrpcPeerStreams>,
     tasks: Tasks,
@@ -246,8 +255,10 @@ impl Broker {
             addresses,
             http_address,
             ready,
+            disconnecting: watch::Sender::new(false),
             closing,
             servers,
+            serving_clients: Mutex::default(),
             serving: Mutex::new(vec![http]),
             streams,
             tasks,
@@ -306,7 +317,7 @@ impl Broker {
         tls: &Certificates,
         closing: watch::Receiver<bool>,
     ) {
-        let mut serving = self.serving.lock();
+        let (mut serving, mut serving_clients) = (self.serving.lock(), self.serving_clients.lock());
         match admin_socket {
             Ok(socket) => {
                 serving.push(self.tasks.spawn(self.servers.clone().serve_administrators(socket)))
@@ -318,8 +329,9 @@ impl Broker {
             ),
         }
         for (name, socket) in sockets.clients {
-            let servers = self.servers.clone();
-            serving.push(self.tasks.spawn(servers.serve_clients(name, socket)));
+            let (servers, disconnecting) = (self.servers.clone(), self.disconnecting.subscribe());
+            let served = servers.serve_clients(name, socket, disconnecting);
+            serving_clients.push(self.tasks.spawn(served));
         }
         for (name, socket) in sockets.kafka {
             let (service, limits) = (Arc::clone(service), self.servers.limits());
@@ -329,8 +341,10 @@ impl Broker {
         }
         for (site, socket) in sockets.web {
             let (service, limits) = (Arc::clone(service), self.servers.limits());
-            let served = web::serve(service, site, socket, limits, tls.clone(), closing.clone());
-            serving.push(self.tasks.spawn(served));
+            let (disconnecting, closing) = (self.disconnecting.subscribe(), closing.clone());
+            let served =
+                web::serve(service, site, socket, limits, tls.clone(), disconnecting, closing);
+            serving_clients.push(self.tasks.spawn(served));
         }
         let servers = self.servers.clone();
         serving.push(self.tasks.spawn(servers.serve_nodes(sockets.internal)));
@@ -396,8 +410,25 @@ impl Broker {
         self.node.abandon();
     }
 
-    /// Stops gracefully: reports the node as not ready, transfers its leaderships, drains pending
-    /// appends, syncs all data and closes the connections.
+    /// Reports the node as not ready, and serves everything for `node.shutdown_delay_ms`, so that
+    /// load balancers stop choosing it. Only the first call waits: to end the delay early, drop the
+    /// future and call [`Broker::stop`].
+    pub async fn announce_stop(&self) {
+        let is_first = self.node.announce_stop();
+        self.servers.set_serving(false);
+        let delay_ms = self.service.config.node_shutdown_delay_ms;
+        if is_first && delay_ms > 0 {
+            tracing::info!(
+                delay_ms,
+                "reporting not ready and still serving, until load balancers have noticed \
+                 (node.shutdown_delay_ms)"
+            );
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+        }
+    }
+
+    /// Stops gracefully: calls [`Broker::announce_stop`], transfers the node's leaderships, drains
+    /// pending appends, syncs all data and closes the connections.
     pub async fn stop(&self) {
         self.close().await;
     }
@@ -409,12 +440,26 @@ impl Broker {
     }
 
     async fn close_unboxed(&self) {
-        self.servers.set_serving(false);
+        self.announce_stop().await;
+        // After a delay, a client that reconnects reaches another node. It must learn that its
+        // connection ends before its streams do, or it would open the next ones here.
+        let is_draining = self.service.config.node_shutdown_delay_ms > 0;
+        if is_draining {
+            self.disconnecting.send_replace(true);
+        }
         self.service.audit().flush_before_stopping().await;
         self.service.queues().flush_locks_before_stopping().await;
-        self.node.stop().await;
+        let mut serving = std::mem::take(&mut *self.serving_clients.lock());
+        if is_draining {
+            self.node.stop_after(Box::pin(self.drain(&mut serving))).await;
+        } else {
+            self.node.stop().await;
+        }
+        self.disconnecting.send_replace(true);
         self.closing.send_replace(true);
-        let serving = std::mem::take(&mut *self.serving.lock());
+        // A task that `drain` has awaited must not be polled again.
+        serving.retain(|server| !server.is_finished());
+        serving.append(&mut self.serving.lock());
         for mut server in serving {
             if tokio::time::timeout(CLOSE_TIMEOUT, &mut server).await.is_err() {
                 // A busy client must not delay shutdown.
@@ -425,6 +470,15 @@ impl Broker {
         if tokio::time::timeout(CLOSE_TIMEOUT, self.tasks.finished()).await.is_err() {
             tracing::warn!("some tasks did not stop in time");
         }
+    }
+
+    /// Waits for the disconnected clients' requests, which the node forwards to the new leaders.
+    async fn drain(&self, listeners: &mut [JoinHandle<()>]) {
+        tokio::time::sleep(DRAIN_TIME_MIN).await;
+        if tokio::time::timeout(DRAIN_TIMEOUT, join_all(listeners)).await.is_err() {
+            tracing::info!("stopping although some clients are still connected");
+        }
+        self.service.audit().flush_before_stopping().await;
     }
 }
 
@@ -508,7 +562,7 @@ async fn watch_ready(
             _ = closing.wait_for(|closing| *closing) => return,
         }
         interval = (interval + interval / 4).min(READY_POLL_INTERVAL_MAX);
-        let is_ready = node.ready_state().ready && !node.is_stopping();
+        let is_ready = node.ready_state().ready;
         if ready.send_if_modified(|was| std::mem::replace(was, is_ready) != is_ready) {
             servers.set_serving(is_ready);
         }

@@ -352,6 +352,9 @@ pub struct Config {
     pub log: LogSection,
     /// `node.workers`: the threads that drive replicas; `None`: one for every two available cores.
     pub node_workers: Option<usize>,
+    /// `node.shutdown_delay_ms`: how long a stopping node reports that it is not ready, and keeps
+    /// serving, before it shuts down.
+    pub node_shutdown_delay_ms: u64,
     /// `cluster.finalize_after_ms`: how long a completed upgrade can be rolled back.
     pub cluster_finalize_after_ms: u64,
     /// `auth.metadata_age_ms_max`: how long a node that is cut off keeps serving clients.

@@ -79,7 +79,7 @@ async fn serve_connection(
     };
     match is_http2 {
         true => serve_http2(socket, router, tasks, closing).await,
-        false => serve_http1(socket, None, router, closing).await,
+        false => serve_http1(socket, None, router, closing.clone(), closing).await,
     }
 }
 

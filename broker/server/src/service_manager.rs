@@ -4,6 +4,7 @@
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::net::UnixDatagram;
+use std::time::Duration;
 
 /// The variable that holds systemd's socket address.
 const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
@@ -12,6 +13,13 @@ const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 /// start of other nodes.
 pub fn started() {
     notify("READY=1");
+}
+
+/// Reports that the shutdown delay has begun, and asks for `time_max` to exit if the unit's
+/// `TimeoutStopSec` is shorter.
+pub fn delaying_stop(time_max: Duration) {
+    let status = "not ready, and serving until load balancers have noticed";
+    notify(&format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={}\nSTATUS={status}", time_max.as_micros()));
 }
 
 /// Reports that a graceful shutdown has begun.

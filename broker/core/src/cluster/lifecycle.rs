@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{
     ConfirmFoundingRequest, Founding, FoundingMember, ListenerAddress, MetadataCommand,
@@ -34,6 +35,7 @@ use super::peers::in_sync::Announcements;
 use super::peers::leadership::Leadership;
 use super::placement::throttle::Shaper;
 use super::proposals::commands;
+use super::readiness::Readiness;
 use super::recovery::fences::Fences;
 use super::saved_message::SavedMessage;
 use super::view::confirmation_state::{Confirmation, ConfirmationPolicy};
@@ -170,6 +172,7 @@ impl Node {
             foreign_clusters: Mutex::default(),
             fences,
             replicas_behind: Mutex::default(),
+            readiness: Readiness::default(),
             stopping: watch::Sender::new(false),
             fault,
             misconfigured: AtomicBool::new(false),
@@ -660,14 +663,28 @@ impl Node {
     /// Stops gracefully: reports not ready, transfers leadership, drains appends, syncs, and stops
     /// the threads.
     pub async fn stop(&self) {
+        self.stop_after(Box::pin(std::future::ready(()))).await;
+    }
+
+    /// Like [`Node::stop`], but keeps forwarding requests after it has transferred its
+    /// leaderships, until `drained` completes. `shutdown_ms_max` limits both together.
+    #[doc(hidden)]
+    pub async fn stop_after(&self, drained: BoxFuture<'_, ()>) {
+        self.announce_stop();
         if self.inner.stopping.send_replace(true) {
             return;
         }
-        let hand_over = self.hand_over_leaderships();
+        let hand_over = async {
+            self.hand_over_leaderships().await;
+            drained.await;
+            // The node may have won an election meanwhile.
+            self.hand_over_leaderships().await;
+        };
         let shutdown_timeout = Duration::from_millis(self.inner.config.shutdown_ms_max);
         if tokio::time::timeout(shutdown_timeout, hand_over).await.is_err() {
             tracing::warn!(
-                "stopping before all leaderships were transferred; the other nodes will hold elections"
+                "stopping before all leaderships were transferred and all requests had finished \
+                 (node.shutdown_ms_max); the other nodes may hold elections"
             );
         }
         self.inner.cancel.cancel();

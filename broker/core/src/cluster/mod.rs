@@ -20,6 +20,7 @@ pub mod peer;
 mod peers;
 mod placement;
 mod proposals;
+mod readiness;
 mod reconcile;
 mod recovery;
 mod registry;

@@ -24,6 +24,7 @@ use super::peers::addresses::AddressBook;
 use super::peers::in_sync::Announcements;
 use super::peers::leadership::Leadership;
 use super::placement::throttle::Shaper;
+use super::readiness::Readiness;
 use super::recovery::fences::Fences;
 use super::view::confirmation_state::Confirmation;
 use super::view::metadata_client::MetadataClient;
@@ -55,6 +56,7 @@ pub(super) struct Inner {
     pub(super) fences: Fences,
     /// Number of replicas still catching up after startup. Written by `startup_sync`.
     pub(super) replicas_behind: Mutex<Option<usize>>,
+    pub(super) readiness: Readiness,
     pub(super) stopping: watch::Sender<bool>,
     pub(super) fault: watch::Sender<Option<String>>,
     /// Whether `fault` was caused by the configuration.
@@ -118,6 +120,12 @@ impl Node {
             0 => self.inner.deps.feature_level,
             level => level,
         }
+    }
+
+    /// Returns the highest feature level that another node is known to support.
+    #[doc(hidden)]
+    pub fn feature_level_of(&self, node: NodeId) -> u32 {
+        self.inner.peers.level(node).max(self.shared_view().feature_level)
     }
 
     /// Returns this node's view of the cluster.
@@ -202,7 +210,7 @@ impl Node {
             let state = if ok { "ok" } else { ReadyState::WAITING };
             checks.push(format!("{state} {what}: {detail}"));
         };
-        if self.is_stopping() {
+        if self.is_stop_announced() {
             check(false, "process", "the node is stopping".into());
         }
         let cluster_id = self.inner.membership.cluster_id();
@@ -211,7 +219,10 @@ impl Node {
             return ReadyState { ready, checks };
         }
         check(true, "cluster", format!("member of {cluster_id} as node {}", self.id()));
-        match self.metadata_leader() {
+        let leader = self.metadata_leader();
+        let is_led = self.inner.readiness.is_led(leader, self.inner.deps.clock.monotonic());
+        match leader {
+            0 if is_led => check(true, "metadata", "electing a leader".into()),
             0 => check(false, "metadata", "no leader; a majority of the nodes must be up".into()),
             leader => check(true, "metadata", format!("led by node {leader}")),
         }
@@ -408,6 +419,12 @@ impl Node {
         let config = &self.inner.config;
         let timeout = Duration::from_millis(config.tick_ms) * config.election_ticks * 2;
         self.inner.peers.was_seen_within(node, timeout)
+    }
+
+    /// Like [`Self::is_alive`], but also true if a message arrived within `silence_max`.
+    #[doc(hidden)]
+    pub fn was_alive_within(&self, node: NodeId, silence_max: Duration) -> bool {
+        self.is_alive(node) || self.inner.peers.was_seen_within(node, silence_max)
     }
 
     /// Returns the metadata leader; 0 if none is known.

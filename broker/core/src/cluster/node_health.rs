@@ -3,6 +3,7 @@
 //! A node that has just died is still considered alive for two election timeouts, so health checks
 //! send every node a request instead of relying on liveness.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -55,11 +56,23 @@ impl Node {
         *self.inner.stopping.borrow()
     }
 
+    /// Makes the node report that it is stopping, to probes and to other nodes, while it still
+    /// serves everything. Returns false if it already does.
+    #[doc(hidden)]
+    pub fn announce_stop(&self) -> bool {
+        !self.inner.readiness.is_stop_announced.swap(true, Ordering::SeqCst)
+    }
+
+    /// Whether the node is stopping, or about to.
+    pub(super) fn is_stop_announced(&self) -> bool {
+        self.inner.readiness.is_stop_announced.load(Ordering::SeqCst)
+    }
+
     /// Returns why this node is not ready for clients.
     fn readiness_problems(&self) -> impl Iterator<Item = String> {
         let is_starting = !self.is_caught_up() || self.replicas_behind() != Some(0);
         let problems = [
-            self.is_stopping().then_some("it is shutting down"),
+            self.is_stop_announced().then_some("it is shutting down"),
             is_starting.then_some("it is not ready yet: it is catching up with the other nodes"),
         ];
         problems.into_iter().flatten().map(str::to_owned).chain(self.unconfirmed_reason())

@@ -54,6 +54,10 @@ pub struct CommandLine {
     /// Threads that drive partitions (node.workers) [default: one for every two cores]
     #[arg(long, global = true, value_name = "COUNT", allow_negative_numbers = true)]
     pub workers: Option<String>,
+    /// How long a stopping node reports that it is not ready and keeps serving, such as 10s
+    /// (node.shutdown_delay_ms) [default: 0]
+    #[arg(long, global = true, value_name = "DURATION", allow_negative_numbers = true)]
+    pub shutdown_delay: Option<String>,
     /// With 'config check': also check that a node with this configuration and version could
     /// rejoin the running nodes
     #[arg(long, global = true, env = "HIGHWATER_CHECK_CLUSTER", display_order = 101)]
@@ -69,6 +73,7 @@ impl CommandLine {
         let mut all = collect(&self.invocation.flags, environment)?;
         all.extend(from_flag(("schemas.listen", "--schema-listen", &self.schema_listen)));
         all.extend(from_flag(("node.workers", "--workers", &self.workers)));
+        all.extend(from_flag(("node.shutdown_delay_ms", "--shutdown-delay", &self.shutdown_delay)));
         Ok(all)
     }
 }

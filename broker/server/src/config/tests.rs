@@ -549,3 +549,18 @@ fn workers_are_automatic_or_within_their_limit() {
     let embedded = Config { node_workers: Some(0), ..Config::default() };
     assert!(embedded.validate().unwrap_err().to_string().contains("node.workers"));
 }
+
+#[test]
+fn shutdown_delay_is_off_unless_a_variable_or_a_flag_sets_it() {
+    let load = |flag: &str| {
+        let command_line: CommandLine = clap::Parser::parse_from(["broker", flag]);
+        let variables = environment(&[("HIGHWATER__NODE__SHUTDOWN_DELAY_MS", "1500")]);
+        Config::from_command_line(&command_line, variables).map(|it| it.node_shutdown_delay_ms)
+    };
+    assert_eq!(Config::default().node_shutdown_delay_ms, 0);
+    assert_eq!(load("--rack=a").unwrap(), 1_500);
+    assert_eq!(load("--shutdown-delay=10s").unwrap(), 10_000);
+    for invalid in ["--shutdown-delay=-1", "--shutdown-delay=11m"] {
+        assert!(load(invalid).unwrap_err().to_string().contains("node.shutdown_delay_ms"));
+    }
+}

@@ -37,9 +37,9 @@ pub(crate) async fn serve_each<Info, F>(
     while connections.join_next().await.is_some() {}
 }
 
-/// Drives an HTTP connection to completion. Once `closing` is set, it finishes only the requests in
-/// flight.
-pub(crate) async fn run_http<C>(connection: C, mut closing: watch::Receiver<bool>)
+/// Drives an HTTP connection to completion. Once `shutdown` completes, it finishes only the
+/// requests in flight. HTTP/2 announces that with two GOAWAY frames (RFC 9113, section 6.8).
+pub(crate) async fn run_http<C>(connection: C, shutdown: impl Future<Output = ()>)
 where
     C: GracefulConnection,
     C::Error: std::fmt::Display,
@@ -47,7 +47,7 @@ where
     let mut connection = pin!(connection);
     let outcome = tokio::select! {
         outcome = &mut connection => outcome,
-        () = wait_until_set(&mut closing) => {
+        () = shutdown => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }

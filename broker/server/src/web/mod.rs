@@ -77,13 +77,14 @@ struct Web {
     is_exposed: bool,
 }
 
-/// Serves a site until `closing` is set.
+/// Serves a site. It accepts connections until `disconnecting` is set, which `closing` implies.
 pub(crate) async fn serve(
     service: Arc<Service>,
     site: Site,
     socket: TcpListener,
     limits: Arc<ConnectionLimits>,
     certificates: Certificates,
+    disconnecting: watch::Receiver<bool>,
     closing: watch::Receiver<bool>,
 ) {
     let tls = certificates.clients.filter(|_| !service.config.is_plain(site.listener()));
@@ -107,9 +108,15 @@ pub(crate) async fn serve(
         Site::Registry => schemas::router(web),
     };
     let serve = |(connection, socket)| {
-        serve_http1(socket, Some(connection), router.clone(), closing.clone())
+        serve_http1(
+            socket,
+            Some(connection),
+            router.clone(),
+            disconnecting.clone(),
+            closing.clone(),
+        )
     };
-    serve_each(sockets, closing.clone(), serve).await;
+    serve_each(sockets, disconnecting.clone(), serve).await;
 }
 
 fn router(web: Arc<Web>) -> Router {

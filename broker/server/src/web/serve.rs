@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
+use futures::TryFutureExt;
+use http::header::{CONNECTION, HeaderValue};
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
@@ -15,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tower::ServiceExt;
 
-use crate::net::{Connection, ProtocolStart, Socket, run_http};
+use crate::net::{Connection, ProtocolStart, Socket, run_http, wait_until_set};
 
 /// How HTTP/1.1 connections are opened, and rejected at the connection limit.
 pub(crate) const HTTP1: ProtocolStart = ProtocolStart {
@@ -31,30 +33,47 @@ pub(crate) const HTTP1: ProtocolStart = ProtocolStart {
 /// How long a connection may go without a complete request head. It exceeds the 60 s for which
 /// proxies keep idle connections, so that the broker never closes one that a proxy is about to use.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+/// How long a stopping node waits for another request on an idle connection. HTTP/1.1 can announce
+/// the end of a connection only in a response, and closing it sooner could lose a request.
+const LAST_REQUEST_WAIT: Duration = Duration::from_secs(2);
 /// The size limit of a request's headers, and of the read buffer.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// How long a client may read nothing before it is disconnected. An unsent response keeps log data
 /// in memory.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Serves one connection. Once `closing` is set, it finishes the current request and closes. Each
-/// request gets `connection` as an extension.
+/// Serves one connection. Each request gets `connection` as an extension.
+///
+/// Once `disconnecting` is set, the next response is the last and has `Connection: close`. Once
+/// `closing` is set, only the current request is finished.
 pub(crate) fn serve_http1(
     socket: Socket,
     connection: Option<Connection>,
     router: Router,
-    closing: watch::Receiver<bool>,
+    mut disconnecting: watch::Receiver<bool>,
+    mut closing: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> {
+    let is_last = disconnecting.clone();
     let handle_request = move |mut request: hyper::Request<Incoming>| {
         if let Some(connection) = &connection {
             request.extensions_mut().insert(connection.clone());
         }
-        router.clone().oneshot(request.map(Body::new))
+        let is_last = is_last.clone();
+        router.clone().oneshot(request.map(Body::new)).map_ok(move |mut response| {
+            if *is_last.borrow() {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            response
+        })
+    };
+    let shutdown = async move {
+        wait_until_set(&mut disconnecting).await;
+        _ = tokio::time::timeout(LAST_REQUEST_WAIT, wait_until_set(&mut closing)).await;
     };
     let mut http = Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     let socket = TokioIo::new(WriteTimeoutSocket::new(socket));
-    run_http(http.serve_connection(socket, service_fn(handle_request)), closing)
+    run_http(http.serve_connection(socket, service_fn(handle_request)), shutdown)
 }
 
 /// A socket whose writes fail once the peer has read nothing for too long.

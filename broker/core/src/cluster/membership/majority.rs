@@ -104,7 +104,7 @@ impl Node {
             groups: led.iter().map(|leader| self.member_report(leader, &metadata)).collect(),
             metadata_index: metadata.applied_index,
             problems: self.own_problems(),
-            is_stopping: self.is_stopping(),
+            is_stopping: self.is_stop_announced(),
             declines_leadership: self.declines_leadership(),
         }
     }

@@ -51,6 +51,7 @@ VALUES = {
         "extraVolumeMounts": [{"name": "kubernetes", "mountPath": "/var/run/kubernetes", "readOnly": True}],
     },
     "console behind an ingress": {"web": {"allowChanges": True, "hosts": ["console.example.org"]}},
+    "behind a slow balancer": {"shutdownDelaySeconds": 60},
     "without a console": {"web": {"enabled": False}},
     "without a schema registry": {"schemas": {"enabled": False}},
     "IPv6": {"config": {"listen.client": "[::]:7420", "listen.internal": "[::]:7421", "web.listen": "[::]:7424", "node.rack": "a"}},
@@ -107,6 +108,7 @@ REFUSED = {
     "clients outside without an address": {"external": {"enabled": True}},
     "a mount without a path": {"extraVolumeMounts": [{"name": "kubernetes"}]},
     "a host name with a port": {"web": {"hosts": ["console.example.org:443"]}},
+    "a negative delay": {"shutdownDelaySeconds": -1},
     "a timeout without a unit": {"upgradeCheck": {"timeout": "240"}},
     "one address for all pods": {"external": {"enabled": True, "advertise": "events.example.org:9420"}},
 }
@@ -170,6 +172,16 @@ def a_node_that_recovers_is_left_alone(chart):
     startup = chart.broker["startupProbe"]
     assert startup["periodSeconds"] * startup["failureThreshold"] >= 1800
     assert chart.pod["terminationGracePeriodSeconds"] >= 45
+
+
+def a_stopping_node_leaves_the_service_before_it_stops_serving(chart: Chart) -> None:
+    service = chart.one("Service", "highwater")["spec"]
+    assert "clusterIP" not in service and not service.get("publishNotReadyAddresses")
+    delay = int(chart.environment("highwater-0")["HIGHWATER__NODE__SHUTDOWN_DELAY_MS"]) / 1000
+    assert delay == chart.values["shutdownDelaySeconds"]
+    probe = chart.broker["readinessProbe"]
+    assert probe["periodSeconds"] * (probe["failureThreshold"] + 1) < delay
+    assert chart.pod["terminationGracePeriodSeconds"] == delay + 45
 
 
 def one_node_goes_at_a_time_and_no_data_with_it(chart):
@@ -361,6 +373,7 @@ RULES = [
     seeds_are_the_founders_however_many_nodes_there_are,
     nodes_find_each_other_before_any_is_ready,
     a_node_that_recovers_is_left_alone,
+    a_stopping_node_leaves_the_service_before_it_stops_serving,
     one_node_goes_at_a_time_and_no_data_with_it,
     an_upgrade_waits_for_a_healthy_cluster,
     selectors_find_the_pods,
@@ -407,6 +420,20 @@ def check_nested_config(source: helm.Chart) -> None:
     nested = {"topics": {"auto_create": False}, "auth": {"oidc.audience": "a"}, "web": {"hosts": ["a", "b"]}}
     assert Chart(source, {"config": nested}).objects == Chart(source, {"config": dotted}).objects
     assert "topics.auto_create twice" in render_error(source, {"config": nested | {"topics.auto_create": True}})
+
+
+def check_shutdown_delay(source: helm.Chart) -> None:
+    cases: list[tuple[dict[str, Any], str | None, int]] = [
+        ({"shutdownDelaySeconds": 0}, None, 45),
+        ({"image": {"tag": "0.4.0"}}, None, 45),
+        ({"image": {"tag": "0.40.0"}}, "10000", 55),
+        ({"config": {"node.shutdown_delay_ms": 1500, "node.shutdown_ms_max": "1m"}}, "1500", 97),
+        ({"config": {"node.shutdown_delay_ms": "1m30s"}}, "1m30s", 645),
+    ]
+    for values, delay, grace_period in cases:
+        chart = Chart(source, values)
+        assert chart.environment("highwater-0").get("HIGHWATER__NODE__SHUTDOWN_DELAY_MS") == delay, values
+        assert chart.pod["terminationGracePeriodSeconds"] == grace_period, values
 
 
 def check_reused_values(source: helm.Chart, folder: Path, work: Path) -> None:
@@ -456,7 +483,7 @@ def write_environments(source: helm.Chart, first_port: int, work: Path) -> None:
     for label, values in (TLS_STEPS | {"misspelt": {"config": {"topics": {"auto_creat": True}}}}).items():
         for pod in range(4):
             lines = []
-            for name, value in Chart(source, values).environment(f"highwater-{pod}").items():
+            for name, value in Chart(source, values | {"shutdownDelaySeconds": 1}).environment(f"highwater-{pod}").items():
                 local = value.replace("/var/lib/highwater", f"{work}/node{pod + 1}").replace("/etc/highwater", str(work))
                 lines.append(f"{name}={shlex.quote(on_this_machine(local, pod, first_port))}\n")
             (work / f"{label}-{pod + 1}.env").write_text("".join(lines))
@@ -533,6 +560,7 @@ def main(folder, first_port, work):
             sys.exit(f"{name} must be refused")
         check_versions(source, Path(folder))
         check_nested_config(source)
+        check_shutdown_delay(source)
         check_reused_values(source, Path(folder), Path(work))
         check_upgrades(Path(folder), Path(work))
         write_environments(source, int(first_port), Path(work))

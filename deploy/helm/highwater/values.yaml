@@ -31,6 +31,11 @@ rack: ""
 # Schedules each pod on a different host. For a single host, see values-laptop.yaml.
 separateHosts: true
 
+# How long a stopping pod reports that it is not ready and keeps serving, so that Services and load
+# balancers stop choosing it first. Images before 0.5.0 reject the setting: the chart omits it for
+# tags from 0.0 to 0.4, and any other tag of such an image needs 0.
+shutdownDelaySeconds: 10
+
 # The Kafka listener, on port 9092.
 kafka:
   enabled: true

@@ -6,6 +6,11 @@ node.seeds: {{ include "highwater.seeds" . | quote }}
 {{- with .Values.rack }}
 node.rack: {{ . | quote }}
 {{- end }}
+{{- /* `helm upgrade --reuse-values` from an older chart has no such value. */}}
+{{- $delay := hasKey .Values "shutdownDelaySeconds" | ternary .Values.shutdownDelaySeconds 10 | int }}
+{{- if and $delay (not (regexMatch "^v?0[.][0-4]([^0-9]|$)" (.Values.image.tag | default ""))) }}
+node.shutdown_delay_ms: {{ mul $delay 1000 }}
+{{- end }}
 listen.client: 0.0.0.0:7420
 listen.advertise: {{ $pod }}:7420
 listen.internal: 0.0.0.0:7421
@@ -99,6 +104,22 @@ remote.credentials: {{ .Values.remote.credentials | default "keys" }}
 {{- include "highwater.flatten" (dict "into" $overrides "prefix" "" "values" .Values.config) }}
 {{- range $key, $value := $overrides }}{{ $_ := set $config $key $value }}{{ end }}
 {{- toJson $config }}
+{{- end }}
+
+{{/* The time that a pod gets to stop: its delay, its shutdown, and 35 s to sync and close. */}}
+{{- define "highwater.gracePeriodSeconds" -}}
+{{- $config := include "highwater.mergedConfig" . | fromJson }}
+{{- $delay := include "highwater.seconds" (get $config "node.shutdown_delay_ms" | default "0") }}
+{{- $shutdown := include "highwater.seconds" (get $config "node.shutdown_ms_max" | default "10s") }}
+{{- add $delay $shutdown 35 }}
+{{- end }}
+
+{{/* Rounds a shutdown setting up to seconds. An unusual spelling counts as the settings' maximum. */}}
+{{- define "highwater.seconds" -}}
+{{- $unit := regexReplaceAll "^[0-9]+" . "" }}
+{{- with get (dict "" 1 "ms" 1 "s" 1000 "m" 60000) $unit }}
+{{- div (add (mul (trimSuffix $unit $ | atoi) .) 999) 1000 }}
+{{- else }}600{{ end }}
 {{- end }}
 
 {{/* Adds the nested `values` to the map `into`, under dotted keys that start with `prefix`. */}}

@@ -25,8 +25,8 @@ spec:
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      # Allows time to transfer leadership and finish pending appends.
-      terminationGracePeriodSeconds: 45
+      # Allows time for the shutdown delay, and to transfer leadership and finish pending appends.
+      terminationGracePeriodSeconds: {{ include "highwater.gracePeriodSeconds" . }}
       {{- with include "highwater.serviceAccount" . }}
       serviceAccountName: {{ . | quote }}
       {{- end }}
@@ -84,9 +84,11 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # It fails within the default shutdown delay, also if the pod stops without being deleted.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
-            periodSeconds: 5
+            periodSeconds: 2
+            failureThreshold: 3
             timeoutSeconds: 5
           {{- with .Values.resources }}
           resources: {{- toYaml . | nindent 12 }}

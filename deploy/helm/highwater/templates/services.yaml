@@ -22,7 +22,7 @@ spec:
     - {name: kafka, port: 9092, targetPort: kafka}
     {{- end }}
 ---
-# The bootstrap address for clients: any ready node.
+# The one address that clients need: any ready node. Kafka clients only bootstrap here.
 apiVersion: v1
 kind: Service
 metadata:

@@ -90,9 +90,9 @@ async fn list_pending_offsets(
     context: ListenerContext,
     request: Request<v1::ListPendingOffsetsRequest>,
 ) -> Result<Response<v1::ListPendingOffsetsResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let offsets =
-        context.service.groups().list_pending_offsets(&caller, &request.get_ref().group).await;
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    let groups = context.service.groups();
+    let offsets = groups.list_pending_offsets(&caller, request.into_inner(), timeout).await;
     context.respond(offsets.map(|offsets| v1::ListPendingOffsetsResponse { offsets }))
 }
 

@@ -10,7 +10,11 @@ use super::listener_context::{ListenerContext, deadline};
 use super::methods::Admission;
 use super::{caller_of, membership};
 use crate::access::Principal;
+use crate::error::BrokerError;
 use crate::service::GroupKind;
+
+/// The request metadata key that selects whose groups `List` returns.
+const SCOPE_KEY: &str = "highwater-scope";
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.GroupService/Join", context, join).admit(Admission::Session);
@@ -39,7 +43,7 @@ async fn list(
     context: ListenerContext,
     request: Request<v1::GroupServiceListRequest>,
 ) -> Result<Response<v1::GroupServiceListResponse>, Status> {
-    let listed = list_with_coverage(&context, &caller_of(&request)?, GroupKind::Consumer).await?;
+    let listed = list_in_scope(&context, &request, GroupKind::Consumer).await?;
     Ok(listed.map(|listings| {
         let groups = listings.iter().map(|it| it.group.clone()).collect();
         v1::GroupServiceListResponse { groups, listings }
@@ -50,7 +54,7 @@ async fn list_share_groups(
     context: ListenerContext,
     request: Request<v1::ShareGroupServiceListRequest>,
 ) -> Result<Response<v1::ShareGroupServiceListResponse>, Status> {
-    let listed = list_with_coverage(&context, &caller_of(&request)?, GroupKind::Share).await?;
+    let listed = list_in_scope(&context, &request, GroupKind::Share).await?;
     Ok(listed.map(|listings| v1::ShareGroupServiceListResponse { listings }))
 }
 
@@ -71,6 +75,25 @@ async fn update_config(
         .respond(context.service.configs().update_group_config(&caller, request.into_inner()).await)
 }
 
+/// Lists the groups of this node, or of the cluster if the request's metadata asks for that.
+async fn list_in_scope<T: Sync>(
+    context: &ListenerContext,
+    request: &Request<T>,
+    kind: GroupKind,
+) -> Result<Response<Vec<v1::GroupListing>>, Status> {
+    let caller = caller_of(request)?;
+    match request.metadata().get(SCOPE_KEY).map(|scope| scope.as_bytes()) {
+        None | Some(b"node") => list_with_coverage(context, &caller, kind).await,
+        Some(b"cluster") => {
+            context.respond(context.service.groups().list_completely(&caller, kind).await)
+        }
+        Some(_) => {
+            let (field, why) = (SCOPE_KEY.into(), "must be node or cluster".into());
+            Err(context.status(&BrokerError::InvalidArgument { field, why }.into()))
+        }
+    }
+}
+
 async fn list_with_coverage(
     context: &ListenerContext,
     caller: &Principal,
@@ -88,8 +111,8 @@ async fn describe(
     context: ListenerContext,
     request: Request<v1::GroupServiceDescribeRequest>,
 ) -> Result<Response<v1::GroupServiceDescribeResponse>, Status> {
-    let caller = caller_of(&request)?;
-    context.respond(context.service.groups().describe(&caller, request.into_inner().group).await)
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    context.respond(context.service.groups().describe(&caller, request.into_inner(), timeout).await)
 }
 
 async fn delete(
@@ -97,7 +120,7 @@ async fn delete(
     request: Request<v1::GroupServiceDeleteRequest>,
 ) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
     let caller = caller_of(&request)?;
-    let deleted = context.service.groups().delete(&caller, &request.get_ref().group).await;
+    let deleted = context.service.groups().delete_anywhere(&caller, &request.get_ref().group).await;
     context.respond(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
 }
 
@@ -105,25 +128,27 @@ async fn commit_offsets(
     context: ListenerContext,
     request: Request<v1::CommitOffsetsRequest>,
 ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
-    let caller = caller_of(&request)?;
-    context.respond(context.service.offsets().commit(&caller, request.into_inner()).await)
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    context.respond(context.service.offsets().commit(&caller, request.into_inner(), timeout).await)
 }
 
 async fn fetch_offsets(
     context: ListenerContext,
     request: Request<v1::FetchOffsetsRequest>,
 ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
-    let caller = caller_of(&request)?;
-    context.respond(context.service.offsets().fetch(&caller, &request.get_ref().group).await)
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    let group = &request.get_ref().group;
+    context.respond(context.service.offsets().fetch(&caller, group, timeout).await)
 }
 
 async fn reset_offsets(
     context: ListenerContext,
     request: Request<v1::ResetOffsetsRequest>,
 ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
-    let (caller, request) = (caller_of(&request)?, request.into_inner());
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    let request = request.into_inner();
     let change = Change::ResetOffsets(request.clone());
-    let reset = context.service.offsets().reset(&caller, request);
+    let reset = context.service.offsets().reset(&caller, request, timeout);
     context.respond_with_warnings(
         context.service.inspection().with_warnings(&caller, change, reset).await,
     )

@@ -5,16 +5,20 @@ mod visibility;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
+use highwater_proto::internal::forwarded_request::Call;
 use highwater_proto::v1;
 
 use super::authorizer::Authorizer;
+use super::forwarding::Forwarding;
 use super::groups::GroupService;
 use super::shared::Shared;
-use super::{run_blocking, wire_offset};
+use super::{CallError, run_blocking, wire_offset};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::Node;
+use crate::cluster::peer::PeerCalls;
 use crate::config::Config;
 use crate::env::Tasks;
 use crate::error::BrokerError;
@@ -26,6 +30,7 @@ const UNCOMMITTED_MAX: usize = 100_000;
 /// Takes a backup's cut, and checks the capacity for a restore.
 pub(crate) struct BackupService {
     node: Node,
+    calls: Arc<dyn PeerCalls>,
     tasks: Tasks,
     config: Arc<Config>,
     transactions: Transactions,
@@ -37,6 +42,7 @@ impl BackupService {
     pub(super) fn new(shared: &Shared, group_service: &Arc<GroupService>) -> Arc<Self> {
         Arc::new(Self {
             node: shared.node.clone(),
+            calls: Arc::clone(&shared.calls),
             tasks: shared.tasks.clone(),
             config: Arc::clone(&shared.config),
             transactions: shared.transactions.clone(),
@@ -45,32 +51,49 @@ impl BackupService {
         })
     }
 
-    /// Pauses a coordinator on this node. That delays every user, so it requires `admin cluster`.
+    /// Pauses a coordinator. That delays every user, so it requires `admin cluster`.
     pub(crate) async fn pause_commits(
         &self,
         principal: &Principal,
         request: v1::PauseCommitsRequest,
-    ) -> Result<v1::PauseCommitsResponse, BrokerError> {
+        timeout: Option<Duration>,
+    ) -> Result<v1::PauseCommitsResponse, CallError> {
         self.authorizer.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
-        self.transactions.pause_commits(request).await
+        let local = || self.transactions.pause_commits(request);
+        let call = Call::PauseCommits(request);
+        Forwarding::repeatable(&self.node, timeout).call(&*self.calls, call, local).await
     }
 
     pub(crate) async fn resume_commits(
         &self,
         principal: &Principal,
         request: v1::ResumeCommitsRequest,
-    ) -> Result<v1::ResumeCommitsResponse, BrokerError> {
+        timeout: Option<Duration>,
+    ) -> Result<v1::ResumeCommitsResponse, CallError> {
         self.authorizer.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
-        self.transactions.resume_commits(request).await
+        let local = || self.transactions.resume_commits(request);
+        let call = Call::ResumeCommits(request);
+        Forwarding::repeatable(&self.node, timeout).call(&*self.calls, call, local).await
     }
 
-    /// Describes the committed records of a partition that this node leads.
+    /// Describes the committed records of a partition. Requires `consume` on the topic.
     pub(crate) async fn partition_cut(
         &self,
         principal: &Principal,
         request: v1::GetPartitionCutRequest,
-    ) -> Result<v1::GetPartitionCutResponse, BrokerError> {
+        timeout: Option<Duration>,
+    ) -> Result<v1::GetPartitionCutResponse, CallError> {
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
+        let local = || self.partition_cut_here(&request);
+        let call = Call::GetPartitionCut(request.clone());
+        Forwarding::repeatable(&self.node, timeout).call(&*self.calls, call, local).await
+    }
+
+    /// Describes the committed records of a partition that this node leads.
+    pub(crate) async fn partition_cut_here(
+        &self,
+        request: &v1::GetPartitionCutRequest,
+    ) -> Result<v1::GetPartitionCutResponse, BrokerError> {
         let route = || self.node.route(&request.topic, &request.topic_id, request.partition);
         if !matches!(route(), Ok(_) | Err(BrokerError::NotLeader { .. })) {
             // Another node may only just have created the partition.

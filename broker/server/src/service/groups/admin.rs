@@ -3,7 +3,10 @@
 //! Coordinators report everything. The node that the caller is connected to checks the permissions
 //! and removes hidden topics, so the filtering also works while other nodes run an older version.
 
+use std::time::Duration;
+
 use highwater_proto::coverage::Coverage;
+use highwater_proto::internal::forwarded_request::Call;
 use highwater_proto::v1;
 
 use super::GroupService;
@@ -13,7 +16,7 @@ use crate::cluster::{Node, QueueView};
 use crate::error::{Argument, BrokerError, QueueErrorKind};
 use crate::groups::{DescribedGroup, GroupSummary};
 use crate::service::authorizer::groups::{hide_topics, hide_topics_of_members};
-use crate::service::error::from_leader;
+use crate::service::forwarding::Forwarding;
 use crate::service::{CallError, GatheredResults, GroupKind, GroupReport};
 
 impl GroupService {
@@ -25,6 +28,27 @@ impl GroupService {
         let mut groups = self.gather_listings().await?;
         groups.items.retain(|it| self.authorizer.may_list_group(principal, &it.group));
         Ok(groups)
+    }
+
+    /// Lists the visible groups of one kind in the whole cluster, by name. Fails unless every
+    /// coordinator responds.
+    pub(crate) async fn list_completely(
+        &self,
+        principal: &Principal,
+        kind: GroupKind,
+    ) -> Result<Vec<v1::GroupListing>, BrokerError> {
+        // This node may not know yet that there are coordinators.
+        self.node.confirm_metadata().await?;
+        let GatheredResults { mut items, failures } = match kind {
+            GroupKind::Consumer => self.gather_listings().await?,
+            GroupKind::Share => self.gather_share_listings().await?,
+        };
+        if !failures.is_empty() {
+            let why = format!("the list of groups is incomplete: {}", failures.join("; "));
+            return Err(BrokerError::NotReady { why });
+        }
+        items.retain(|it| self.authorizer.may_list_group(principal, &it.group));
+        Ok(items)
     }
 
     /// Lists the visible groups that this node coordinates, with the partitions of the offsets
@@ -61,14 +85,18 @@ impl GroupService {
         Ok(listed)
     }
 
-    /// Describes a group that this node coordinates. Requires `see` on the group.
+    /// Describes a group. Requires `see` on the group.
     pub(crate) async fn describe(
         &self,
         principal: &Principal,
-        group: String,
-    ) -> Result<v1::GroupServiceDescribeResponse, BrokerError> {
-        self.authorizer.authorize(principal, Right::See, Resource::Group(&group))?;
-        let mut described = self.describe_group_here(group).await?;
+        request: v1::GroupServiceDescribeRequest,
+        timeout: Option<Duration>,
+    ) -> Result<v1::GroupServiceDescribeResponse, CallError> {
+        self.authorizer.authorize(principal, Right::See, Resource::Group(&request.group))?;
+        let local = || self.describe_group_here(request.group.clone());
+        let call = Call::DescribeGroup(request.clone());
+        let forwarding = Forwarding::repeatable(&self.node, timeout);
+        let mut described = forwarding.call(&*self.calls, call, local).await?;
         hide_topics(&mut described, self.authorizer.topic_filter(principal));
         Ok(described)
     }
@@ -150,19 +178,13 @@ impl GroupService {
         principal: &Principal,
         group: &str,
     ) -> Result<(), CallError> {
-        let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
-        self.offsets
-            .at_coordinator(
-                async { Ok(self.delete(principal, group).await?) },
-                |address| async move {
-                    self.calls
-                        .forward_delete_group(&address, request)
-                        .await
-                        .map(drop)
-                        .map_err(from_leader)
-                },
-            )
-            .await?;
+        self.authorizer.authorize_group_deletion(principal, group).await?;
+        let local = || self.delete_group_here(group);
+        let forward = |address: String| async move {
+            let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
+            self.calls.forward_delete_group(&address, request).await.map(drop)
+        };
+        Forwarding::at_most_once(&self.node).run(local, forward).await?;
         self.statistics_cache.invalidate(&*self.clock);
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::join_all;
+use highwater_proto::internal::forwarded_request::Call;
 use highwater_proto::{internal, v1};
 
 use super::GroupService;
@@ -11,6 +12,7 @@ use crate::cluster::peer::PeerError;
 use crate::cluster::{NodeId, SharedView};
 use crate::error::BrokerError;
 use crate::groups::{Activity, DescribedGroup, GroupStatus, GroupType, OFFSETS_TOPIC};
+use crate::service::forwarding::forward_call;
 
 /// The most groups that a node describes in response to a query by topic.
 pub(in crate::service) const DESCRIBED_MAX: usize = 100;
@@ -32,7 +34,7 @@ pub(crate) struct GatheredResults<T> {
 
 impl GroupService {
     /// The groups of one kind that this node coordinates, by name.
-    pub(super) async fn listings_here(
+    pub(crate) async fn listings_here(
         &self,
         kind: GroupKind,
     ) -> Result<Vec<v1::GroupListing>, BrokerError> {
@@ -55,7 +57,7 @@ impl GroupService {
     }
 
     /// A group that this node coordinates, with its members and partitions.
-    pub(super) async fn describe_group_here(
+    pub(crate) async fn describe_group_here(
         &self,
         group: String,
     ) -> Result<v1::GroupServiceDescribeResponse, BrokerError> {
@@ -92,6 +94,20 @@ impl GroupService {
         let query = |address: String| async move {
             let response = self.calls.list_groups(&address, v1::GroupServiceListRequest {}).await;
             response.map(|response| response.listings)
+        };
+        Ok(self.gather(&view, here, query, |listing| &listing.group).await)
+    }
+
+    /// All share groups, by name.
+    pub(super) async fn gather_share_listings(
+        &self,
+    ) -> Result<GatheredResults<v1::GroupListing>, BrokerError> {
+        let view = self.node.shared_view();
+        let here = self.listings_here(GroupKind::Share).await?;
+        let query = |address: String| async move {
+            let call = Call::ListShareGroups(v1::GroupServiceListRequest {});
+            let response = forward_call(&*self.calls, address, call).await;
+            response.map(|response: v1::ShareGroupServiceListResponse| response.listings)
         };
         Ok(self.gather(&view, here, query, |listing| &listing.group).await)
     }

@@ -19,7 +19,6 @@ use super::authorizer::Authorizer;
 use super::consume::ConsumeService;
 use super::fault_hook::Faults;
 use super::invalidation::Invalidation;
-use super::offsets::OffsetService;
 use super::partitions::PartitionService;
 use super::shared::Shared;
 use super::transactions::TransactionService;
@@ -41,7 +40,6 @@ pub(crate) struct GroupService {
     authorizer: Arc<Authorizer>,
     partitions: Arc<PartitionService>,
     consume: Arc<ConsumeService>,
-    offsets: Arc<OffsetService>,
     transaction_service: Arc<TransactionService>,
     lags: tokio::sync::Mutex<LagCache>,
 }
@@ -51,7 +49,6 @@ impl GroupService {
         shared: &Shared,
         partitions: &Arc<PartitionService>,
         consume: &Arc<ConsumeService>,
-        offsets: &Arc<OffsetService>,
         transaction_service: &Arc<TransactionService>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -65,7 +62,6 @@ impl GroupService {
             authorizer: Arc::clone(&shared.authorizer),
             partitions: Arc::clone(partitions),
             consume: Arc::clone(consume),
-            offsets: Arc::clone(offsets),
             transaction_service: Arc::clone(transaction_service),
             lags: tokio::sync::Mutex::default(),
         })

@@ -1,5 +1,8 @@
 //! Names the transactions whose offsets are pending in a consumer group (ADR 44).
 
+use std::time::Duration;
+
+use highwater_proto::internal::forwarded_request::Call;
 use highwater_proto::v1;
 
 use super::GroupService;
@@ -7,19 +10,33 @@ use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::DescribedGroup;
 use crate::replica::TRANSACTIONS_LEVEL;
+use crate::service::forwarding::Forwarding;
 use crate::service::partitions::backlog::RESPONSE_TIMEOUT;
-use crate::service::{ConsumptionState, GroupReport};
+use crate::service::{CallError, ConsumptionState, GroupReport};
 
 impl GroupService {
-    /// Lists the pending offsets of a group that this node coordinates. Requires `see` on the group.
+    /// Lists the pending offsets of a group. Requires `see` on the group.
     pub(crate) async fn list_pending_offsets(
         &self,
         principal: &Principal,
+        request: v1::ListPendingOffsetsRequest,
+        timeout: Option<Duration>,
+    ) -> Result<Vec<v1::PendingOffset>, CallError> {
+        self.authorizer.authorize(principal, Right::See, Resource::Group(&request.group))?;
+        let local = || self.pending_offsets_at_coordinator(&request.group);
+        let call = Call::ListPendingOffsets(request.clone());
+        let forwarding = Forwarding::repeatable(&self.node, timeout);
+        let listed = forwarding.call(&*self.calls, call, local).await?;
+        Ok(self.visible_pending_offsets(principal, listed.offsets))
+    }
+
+    /// Lists the pending offsets of a group. Fails unless this node coordinates it.
+    pub(crate) async fn pending_offsets_at_coordinator(
+        &self,
         group: &str,
-    ) -> Result<Vec<v1::PendingOffset>, BrokerError> {
-        self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
-        let pending = pending_offsets(self.groups.describe(group).await?).collect();
-        Ok(self.visible_pending_offsets(principal, pending))
+    ) -> Result<v1::ListPendingOffsetsResponse, BrokerError> {
+        let offsets = pending_offsets(self.groups.describe(group).await?).collect();
+        Ok(v1::ListPendingOffsetsResponse { offsets })
     }
 
     /// Lists them for another node, which filters them. An idle coordinator stays asleep.

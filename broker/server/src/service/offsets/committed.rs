@@ -1,8 +1,10 @@
 //! Reads, commits and resets a group's offsets for callers that are not members.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::stream::{StreamExt, TryStreamExt};
+use highwater_proto::internal::forwarded_request::Call;
 use highwater_proto::v1;
 
 use super::OffsetService;
@@ -15,6 +17,7 @@ use crate::service::FaultPoint;
 use crate::service::consume::fetch::start;
 use crate::service::cursors::cursor::Cursor;
 use crate::service::error::{CallError, from_leader, from_peer};
+use crate::service::forwarding::Forwarding;
 
 /// The number of positions that a reset resolves concurrently.
 const LOOKUP_CONCURRENCY: usize = 16;
@@ -22,51 +25,68 @@ const LOOKUP_CONCURRENCY: usize = 16;
 const CURSOR_REWIND_LEVEL: u32 = 6;
 
 impl OffsetService {
-    /// Commits offsets of an empty group that this node coordinates, all or none. Offsets only
-    /// move forward. Requires `consume` on the group and on every topic.
+    /// Commits offsets of an empty group, all or none. Offsets only move forward. Requires
+    /// `consume` on the group and on every topic.
     pub(crate) async fn commit(
         &self,
         principal: &Principal,
         request: v1::CommitOffsetsRequest,
-    ) -> Result<v1::CommitOffsetsResponse, BrokerError> {
+        timeout: Option<Duration>,
+    ) -> Result<v1::CommitOffsetsResponse, CallError> {
         self.authorizer.authorize(principal, Right::Consume, Resource::Group(&request.group))?;
         let topics: BTreeSet<&str> = request.offsets.iter().map(|it| it.topic.as_str()).collect();
         for topic in topics {
             self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
             self.faults.check(FaultPoint::Commit, topic)?;
         }
+        let local = || self.advance_offsets_here(request.clone());
+        let call = Call::AdvanceOffsets(request.clone());
+        Forwarding::repeatable(&self.node, timeout).call(&*self.calls, call, local).await
+    }
+
+    /// Commits offsets of an empty group that this node coordinates, unless they are lower.
+    pub(crate) async fn advance_offsets_here(
+        &self,
+        request: v1::CommitOffsetsRequest,
+    ) -> Result<v1::CommitOffsetsResponse, BrokerError> {
         let offsets = request.offsets.into_iter().map(new_offset).collect();
         self.groups.commit(&request.group, offsets).await?;
         Ok(v1::CommitOffsetsResponse {})
     }
 
-    /// Returns the offsets of a group that this node coordinates, in the topics that `principal`
-    /// may see. Requires `see` on the group.
+    /// Returns a group's offsets in the topics that `principal` may see. Requires `see` on the
+    /// group.
     pub(crate) async fn fetch(
         &self,
         principal: &Principal,
         group: &str,
-    ) -> Result<v1::FetchOffsetsResponse, BrokerError> {
+        timeout: Option<Duration>,
+    ) -> Result<v1::FetchOffsetsResponse, CallError> {
         self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
-        let mut fetched = self.fetch_offsets_here(group).await?;
+        let local = || self.fetch_offsets_here(group);
+        let forward = |address: String| async move {
+            let request = v1::FetchOffsetsRequest { group: group.to_owned() };
+            self.calls.forward_fetch_offsets(&address, request).await
+        };
+        let mut fetched = Forwarding::repeatable(&self.node, timeout).run(local, forward).await?;
         let mut is_visible = self.authorizer.topic_filter(principal);
         fetched.offsets.retain(|it| is_visible(&it.topic));
         Ok(fetched)
     }
 
-    /// Resets the offsets of an empty group that this node coordinates. Requires `admin` on the
-    /// group and `see` on the topic.
+    /// Resets the offsets of an empty group. Requires `admin` on the group and `see` on the topic.
     pub(crate) async fn reset(
         &self,
         principal: &Principal,
         request: v1::ResetOffsetsRequest,
+        timeout: Option<Duration>,
     ) -> Result<v1::ResetOffsetsResponse, CallError> {
         self.authorize_reset(principal, &request).await?;
-        self.reset_offsets_here(request).await
+        self.reset_at_coordinator(&request, timeout).await
     }
 
-    /// Like [`Self::reset`], wherever the coordinator is. A dry run requires only `see` on
-    /// the group and the topic, since that permission already reveals the same offsets.
+    /// Like [`Self::reset`], but a dry run requires only `see` on the group and the topic, since
+    /// that permission already reveals the same offsets.
     pub(crate) async fn reset_anywhere(
         &self,
         principal: &Principal,
@@ -78,17 +98,20 @@ impl OffsetService {
         } else {
             self.authorize_reset(principal, &request).await?;
         }
-        let forwarded = request.clone();
-        let is_dry_run = request.dry_run;
-        let reset = self.at_coordinator(self.reset_offsets_here(request), |address| async move {
-            self.calls.forward_reset_offsets(&address, forwarded).await.map_err(if is_dry_run {
-                from_peer
-            } else {
-                from_leader
-            })
-        });
-        let reset = reset.await?;
-        if !is_dry_run {
+        self.reset_at_coordinator(&request, None).await
+    }
+
+    async fn reset_at_coordinator(
+        &self,
+        request: &v1::ResetOffsetsRequest,
+        timeout: Option<Duration>,
+    ) -> Result<v1::ResetOffsetsResponse, CallError> {
+        let local = || self.reset_offsets_here(request.clone());
+        let forward = |address: String| async move {
+            self.calls.forward_reset_offsets(&address, request.clone()).await
+        };
+        let reset = Forwarding::repeatable(&self.node, timeout).run(local, forward).await?;
+        if !request.dry_run {
             self.statistics_cache.invalidate(&*self.clock);
         }
         Ok(reset)

@@ -124,3 +124,26 @@ async fn partition_without_a_majority_does_not_keep_a_node_unready() {
     nodes.all_ready().await;
     assert!(!nodes.replica(0, raft_group).is_leader());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shared_kafka_address_is_reported_until_the_nodes_have_their_own() {
+    let mut nodes = Nodes::prepare(|config| {
+        config.kafka.listen = Some("127.0.0.1:0".to_owned());
+        config.kafka.advertise = Some("localhost:19092".to_owned());
+    });
+    nodes.config(1).kafka.advertise = None;
+    nodes.run_all().await;
+    let address = nodes.broker(0).client_addr().to_string();
+    let admin = highwater_client::Client::connect(&address).await.unwrap().admin();
+    let reported = || async {
+        let findings = admin.attention().await.unwrap().findings;
+        findings.into_iter().find(|it| it.kind == "shared_kafka_address").map(|it| it.text)
+    };
+    let expected = "nodes 1, 3 share the Kafka address localhost:19092";
+    until("the finding", || async { reported().await.is_some_and(|it| it.starts_with(expected)) })
+        .await;
+    nodes.stop(2).await;
+    nodes.config(2).kafka.advertise = None;
+    nodes.run(2).await;
+    until("the finding disappearing", || async { reported().await.is_none() }).await;
+}

@@ -3,6 +3,7 @@
 //! The report is derived from the cached health check and statistics, and is itself cached for each
 //! caller, so the cost of a request does not grow with the cluster.
 
+mod addresses;
 mod groups;
 mod mirrors;
 mod queues;
@@ -127,7 +128,8 @@ impl InspectionService {
         let problems = health.problems.iter();
         let problems =
             problems.map(|it| Finding::new(Kind::ClusterProblem, Resource::Cluster, &it.text));
-        let findings = nodes.chain(problems).collect();
+        let shared = addresses::shared_kafka_addresses(self.node.shared_view().nodes.values());
+        let findings = nodes.chain(problems).chain(shared).collect();
         (Some(health), findings)
     }
 

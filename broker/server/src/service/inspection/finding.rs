@@ -17,6 +17,7 @@ pub(crate) const UNMATCHED_MESSAGES: &str = "unmatched_messages";
 pub(super) enum Kind {
     NodeDown,
     ClusterProblem,
+    SharedKafkaAddress,
     ObjectsDamaged,
     RemoteNotOwned,
     RemoteProblem,
@@ -63,6 +64,7 @@ impl Kind {
         match self {
             Self::NodeDown => ("node_down", "critical"),
             Self::ClusterProblem => ("cluster_problem", "critical"),
+            Self::SharedKafkaAddress => ("shared_kafka_address", "critical"),
             Self::ObjectsDamaged => ("objects_damaged", "critical"),
             Self::RemoteNotOwned => ("remote_not_owned", "critical"),
             Self::RemoteProblem => ("remote_problem", "critical"),

@@ -4,8 +4,8 @@
 //! specifies the node in the metadata [`TARGET_NODE_KEY`]. Responses to such calls identify nodes
 //! by [`node_address`]. A call without that metadata is served by the socket's own node.
 
-/// The request metadata key for the ID of the node that should serve a call; 0 is the socket's
-/// node.
+/// The request metadata key for the ID of the node that should serve a call; 0 is the node that
+/// receives it. Client listeners accept it too: see [`responder`](crate::responder).
 pub const TARGET_NODE_KEY: &str = "highwater-target-node";
 
 /// Node addresses have no path, because the client and the broker may see the socket under

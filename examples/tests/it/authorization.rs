@@ -38,6 +38,8 @@ const UNCHECKED: &[(&str, &[&str])] = &[
             "authentication.authenticate_session",
             "authentication.authenticate_token",
             "authentication.authenticate_user",
+            "authentication.identify_forwarded",
+            "authentication.identify_request",
             "authorizer.audit_failed_login",
             "authorizer.audit_tolerated_login",
             "authentication.accepts_secrets",

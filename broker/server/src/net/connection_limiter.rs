@@ -21,6 +21,8 @@ pub(super) enum ConnectionKind {
     Peer,
     Admin,
     Probe,
+    /// An outgoing connection that forwards a client's calls to another node.
+    Upstream,
     /// An outgoing connection to a mirror's source.
     Mirror,
 }
@@ -29,9 +31,18 @@ impl ConnectionKind {
     /// The kinds that have descriptors of their own.
     const RESERVED: [Self; 3] = [Self::Peer, Self::Admin, Self::Probe];
 
+    /// Whether `limits.connections` applies. It does so to each of these kinds separately.
+    fn is_for_client(self) -> bool {
+        matches!(self, Self::Client | Self::Upstream)
+    }
+
+    fn is_incoming(self) -> bool {
+        !matches!(self, Self::Upstream | Self::Mirror)
+    }
+
     fn reserved(self, shares: &FileShares) -> u64 {
         match self {
-            Self::Client | Self::Mirror => 0,
+            Self::Client | Self::Upstream | Self::Mirror => 0,
             Self::Peer => shares.peers,
             Self::Admin | Self::Probe => shares.operators,
         }
@@ -74,7 +85,8 @@ impl Counts {
     }
 
     fn in_client_share(&self, shares: &FileShares) -> u64 {
-        self.of(ConnectionKind::Client) + self.of(ConnectionKind::Mirror) + self.borrowed(shares)
+        let outgoing = self.of(ConnectionKind::Upstream) + self.of(ConnectionKind::Mirror);
+        self.of(ConnectionKind::Client) + outgoing + self.borrowed(shares)
     }
 
     /// Whether another connection fits. `descriptors_above` is the number of descriptors between its
@@ -84,8 +96,7 @@ impl Counts {
             return true;
         }
         // A flood on another listener must leave room for clients.
-        let may_use_share =
-            kind == ConnectionKind::Client || self.borrowed(shares) < shares.clients / 2;
+        let may_use_share = kind.is_for_client() || self.borrowed(shares) < shares.clients / 2;
         // The kernel assigns the lowest free descriptor, so a high one reveals files that are not
         // counted here: those of other brokers in the process, or of the program that embeds them.
         let leaves_working_files = descriptors_above >= shares.working;
@@ -149,7 +160,7 @@ impl State {
             && let Some((&id, &Entry { kind, .. })) = self.open.range(..below).next_back()
         {
             below = id;
-            if kind != ConnectionKind::Mirror && self.counts.of(kind) > kind.reserved(shares) {
+            if kind.is_incoming() && self.counts.of(kind) > kind.reserved(shares) {
                 removed.extend(self.remove(id));
             }
         }
@@ -242,7 +253,7 @@ impl ConnectionLimiter {
         let files_max = open_files::limit();
         let descriptors_above = files_max.saturating_sub(u64::from(descriptor.unsigned_abs()) + 1);
         let mut state = self.state.lock();
-        let limit = if kind == ConnectionKind::Client && state.counts.of(kind) >= self.clients_max {
+        let limit = if kind.is_for_client() && state.counts.of(kind) >= self.clients_max {
             Limit::Configured
         } else if !state.counts.has_room(kind, &state.shares(files_max), descriptors_above) {
             Limit::OpenFiles { files_max }
@@ -252,6 +263,12 @@ impl ConnectionLimiter {
         drop(state);
         self.report(limit);
         Err(limit)
+    }
+
+    /// Counts a connection that will forward a client's calls. The error is human-readable.
+    pub(crate) fn admit_upstream(self: &Arc<Self>) -> Result<ConnectionPermit, String> {
+        // It has no descriptor yet.
+        self.admit(ConnectionKind::Upstream, 0).map_err(|limit| limit.to_string())
     }
 
     /// Counts a connection to a mirror's source. It displaces a client if necessary.
@@ -292,6 +309,22 @@ pub(super) struct Eviction {
 }
 
 impl Eviction {
+    /// Moves the connection to the clients' share, or reports that it does not fit there.
+    pub(super) fn count_as_client(&self) -> Result<(), Limit> {
+        // A second entry holds the room until this one has moved.
+        let _room = self.limiter.admit(ConnectionKind::Client, 0)?;
+        let mut state = self.limiter.state.lock();
+        let State { open, counts, .. } = &mut *state;
+        if let Some(entry) = open.get_mut(&self.id) {
+            counts.0[entry.kind as usize] -= 1;
+            entry.kind = ConnectionKind::Client;
+            counts.0[entry.kind as usize] += 1;
+        }
+        // Dropping the second entry takes the lock.
+        drop(state);
+        Ok(())
+    }
+
     /// Sets the function that closes the connection. Calls it now if that is already due.
     pub(super) fn close_with(&self, close: impl FnOnce() + Send + 'static) {
         let mut state = self.limiter.state.lock();
@@ -342,6 +375,22 @@ mod tests {
         let counts = Counts::default();
         assert!(counts.has_room(Client, &SHARES, 20) && !counts.has_room(Client, &SHARES, 19));
         assert!(counts.has_room(Peer, &SHARES, 0));
+    }
+
+    #[test]
+    fn forwarding_is_limited_on_both_nodes_and_frees_the_share_of_peers() {
+        let clock = Arc::new(crate::env::SystemClock::new());
+        let limiter = Arc::new(ConnectionLimiter::new(1, Arc::new(Metrics::new()), clock));
+        limiter.set_demand(FileDemand::default());
+        let _upstream = limiter.admit_upstream().unwrap();
+        assert!(limiter.admit_upstream().is_err());
+
+        let [first, second] = [(); 2].map(|()| limiter.admit(Peer, 0).unwrap());
+        first.eviction().count_as_client().unwrap();
+        assert_eq!([Client, Peer].map(|kind| limiter.state.lock().counts.of(kind)), [1, 1]);
+        assert_eq!(second.eviction().count_as_client(), Err(Limit::Configured));
+        drop(first);
+        second.eviction().count_as_client().unwrap();
     }
 
     #[test]

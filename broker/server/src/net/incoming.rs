@@ -93,6 +93,26 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    /// A connection from a client at `host` that has presented no certificate.
+    pub(super) fn for_client(host: &str, is_private: bool, limits: &ConnectionLimits) -> Self {
+        let in_flight = InFlight::new(
+            limits.connection_bytes_max,
+            Arc::clone(&limits.node_bytes),
+            Arc::clone(&limits.metrics),
+        );
+        Self {
+            in_flight: Arc::new(in_flight),
+            gate: Some(Arc::new(RequestGate::new(Arc::clone(&limits.large_requests)))),
+            slot: Arc::default(),
+            listing: Arc::default(),
+            host: host.into(),
+            user: None,
+            is_admin_socket: false,
+            password: Arc::default(),
+            is_private,
+        }
+    }
+
     /// A connection to the admin socket of this or another node. It has every permission.
     pub(crate) fn for_admin_socket(in_flight: Arc<InFlight>) -> Self {
         let (slot, password, host) = (Arc::default(), Arc::default(), "local".into());
@@ -369,24 +389,9 @@ async fn handshake(stream: TcpStream, acceptor: Option<TlsAcceptor>) -> Result<P
 
 /// Returns the state of a new client connection, before its TLS handshake.
 fn client_state(stream: &TcpStream, limits: &ConnectionLimits) -> Connection {
-    let in_flight = InFlight::new(
-        limits.connection_bytes_max,
-        Arc::clone(&limits.node_bytes),
-        Arc::clone(&limits.metrics),
-    );
     let peer = stream.peer_addr().ok().map(|peer| peer.ip().to_canonical());
     let host = peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string());
-    Connection {
-        in_flight: Arc::new(in_flight),
-        gate: Some(Arc::new(RequestGate::new(Arc::clone(&limits.large_requests)))),
-        slot: Arc::default(),
-        listing: Arc::default(),
-        host: host.into(),
-        user: None,
-        is_admin_socket: false,
-        password: Arc::default(),
-        is_private: peer.is_some_and(|peer| peer.is_loopback()),
-    }
+    Connection::for_client(&host, peer.is_some_and(|peer| peer.is_loopback()), limits)
 }
 
 impl AsyncRead for Socket {

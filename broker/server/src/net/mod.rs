@@ -6,6 +6,7 @@ mod clients;
 mod connection_limiter;
 mod connection_slots;
 mod fetch;
+mod forwarded;
 mod in_flight;
 mod incoming;
 mod large_requests;
@@ -22,6 +23,7 @@ pub(crate) use clients::{ClientIdentity, ClientListing, ConnectedClients};
 pub(crate) use connection_limiter::{ConnectionLimiter, ConnectionPermit};
 pub(crate) use connection_slots::{ConnectionCounts, ConnectionSlot};
 pub(crate) use fetch::{FetchError, Fetcher};
+pub(crate) use forwarded::ForwardedConnection;
 pub(crate) use in_flight::{ByteBudget, InFlight, InFlightPermit};
 pub(crate) use incoming::{
     Caller, Connection, ConnectionLimits, ConnectionStream, ProtocolStart, Socket,

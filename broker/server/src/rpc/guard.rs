@@ -7,18 +7,22 @@ use futures::FutureExt;
 use highwater_proto::responder::RESPONDER_HEADER;
 use highwater_proto::{client_id, v1};
 use http::request::Parts;
-use http::{HeaderValue, Request, header};
+use http::{Request, header};
 
 use super::calls::CallHandler;
 use super::listener_context::ListenerContext;
 use super::methods::{Admission, Method, Methods};
-use super::responder;
+use super::responder::{self, Disclosure};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::Connection;
 
 /// How long a quota may delay an [`Admission::Session`] call.
 const SESSION_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// A request extension with a caller that another node has authenticated.
+#[derive(Clone)]
+pub(super) struct ForwardedCaller(pub(super) Principal);
 
 /// Wraps `handler` so that each call is authenticated and carries its `Principal`.
 pub(super) fn with_authentication(
@@ -31,12 +35,26 @@ pub(super) fn with_authentication(
         let method = methods.find(request.uri().path()).copied();
         async move {
             let (mut head, body) = request.into_parts();
-            let (caller, responder) = match admit(&context, method, &head).await {
-                Ok(admitted) => admitted,
+            // First, so that another cluster's credentials do not count as a failed login.
+            let disclosure = match responder::check_cluster(&context.service, &head.headers) {
+                Ok(disclosure) => disclosure,
                 Err(error) => return Ok(context.status(&error.into()).into_http()),
             };
-            head.extensions.insert(caller);
-            let mut response = handler(Request::from_parts(head, body)).await?;
+            let admitted = admit(&context, method, &head).await;
+            let is_open = method.is_some_and(|method| method.admission == Admission::Open);
+            let discloses = match disclosure {
+                Disclosure::Never => false,
+                Disclosure::IfAuthenticated => admitted.is_ok() && !is_open,
+                Disclosure::Always => true,
+            };
+            let responder = discloses.then(|| responder::identity(&context.service)).flatten();
+            let mut response = match admitted {
+                Ok(caller) => {
+                    head.extensions.insert(caller);
+                    handler(Request::from_parts(head, body)).await?
+                }
+                Err(error) => context.status(&error.into()).into_http(),
+            };
             if let Some(responder) = responder {
                 response.headers_mut().insert(RESPONDER_HEADER, responder);
             }
@@ -46,31 +64,35 @@ pub(super) fn with_authentication(
     })
 }
 
-/// Returns the caller, and the value of the responder header if it asked for one.
+/// Returns the caller, once its quotas allow the call.
 async fn admit(
     context: &ListenerContext,
     method: Option<Method>,
     request: &Parts,
-) -> Result<(Principal, Option<HeaderValue>), BrokerError> {
+) -> Result<Principal, BrokerError> {
     let authorization = request.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
     let connection = request.extensions.get::<Connection>();
     let connection = connection
         .ok_or_else(|| BrokerError::Internal("the request has no connection information".into()))?;
     let call = method.map_or("unknown", |method| method.name);
     let authentication = context.service.authentication();
-    let caller = authentication.authenticate_request(connection, authorization, call).await?;
+    let caller = match request.extensions.get::<ForwardedCaller>() {
+        Some(ForwardedCaller(caller)) => authentication.identify_forwarded(caller.clone(), call)?,
+        None => authentication.identify_request(connection, authorization, call).await?,
+    };
     let sent_id = request.headers.get(client_id::HEADER).map(|it| client_id::decode(it.as_bytes()));
     let caller = caller.with_client_id(&sent_id.unwrap_or_default());
     // Unknown paths need authentication too, so that anonymous callers cannot probe for methods.
     let admission = method.map(|method| method.admission).unwrap_or_default();
     if admission == Admission::Open {
-        return Ok((caller, None));
+        return Ok(caller);
     }
+    context.service.quotas().take_connection_slot(&caller, &connection.slot)?;
     let wait_max = (admission == Admission::Session).then_some(SESSION_WAIT_MAX);
     context.service.quotas().throttle_request(&caller, wait_max).await?;
     context.service.authorizer().check_authenticated(&caller)?;
     context.service.monitoring().list_connection(&connection.listing, &caller, "gRPC");
-    Ok((caller, responder::identify(context, &request.headers)?))
+    Ok(caller)
 }
 
 /// Applies the client ID in a stream's first message, unless the call's metadata had one.

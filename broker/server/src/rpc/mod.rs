@@ -25,6 +25,7 @@ mod peers;
 mod preface;
 mod produce;
 mod produce_stream;
+mod pubsub;
 mod queues;
 mod reflection;
 mod registry;
@@ -66,7 +67,7 @@ use calls::{CallHandler, Calls};
 use guard::with_authentication;
 use health::HealthReporter;
 use listener_context::ListenerContext;
-use methods::Admission;
+use methods::{Admission, Methods};
 use observe::Observer;
 use preface::HTTP2;
 use reflection::with_reflection;
@@ -133,6 +134,12 @@ impl Http2Limits {
     }
 }
 
+/// The services that one listener offers to clients.
+struct ClientServices {
+    handler: CallHandler,
+    methods: Arc<Methods>,
+}
+
 /// The gRPC servers of one broker, with their shared state and shutdown signal.
 #[derive(Clone)]
 pub(crate) struct Servers {
@@ -191,20 +198,29 @@ impl Servers {
         self.is_serving.send_if_modified(changes);
     }
 
-    /// Serves the client listener with this name until shutdown.
-    pub(crate) async fn serve_clients(self, listener: String, socket: TcpListener) {
+    /// Serves the client listener with this name until `disconnecting` is set.
+    pub(crate) async fn serve_clients(
+        self,
+        listener: String,
+        socket: TcpListener,
+        disconnecting: watch::Receiver<bool>,
+    ) {
         let tls = self.tls.clients.clone().filter(|_| !self.service.config.is_plain(&listener));
         let sockets = accept_clients(socket, self.limits(), tls, HTTP2);
-        let handler = self.client_services(&listener);
-        let limits = self.service.config.limits.streams_per_connection;
-        let limits = Http2Limits::new(limits, env::memory_bytes());
-        serve(sockets, handler, limits, self.service.tasks.clone(), self.closing).await;
+        let (handlers, limits) = (self.client_handlers(&listener), self.client_http2_limits());
+        serve(sockets, handlers, limits, self.service.tasks.clone(), disconnecting).await;
+    }
+
+    fn client_http2_limits(&self) -> Http2Limits {
+        Http2Limits::new(self.service.config.limits.streams_per_connection, env::memory_bytes())
     }
 
     /// Builds the client-facing services for the listener with this name.
-    fn client_services(&self, listener: &str) -> CallHandler {
+    fn client_services(&self, listener: &str) -> ClientServices {
         let context = ListenerContext::new(Arc::clone(&self.service), listener);
         let mut calls = Calls::new(MESSAGE_BYTES_MAX);
+        pubsub::register_methods(&mut calls, &context);
+        pubsub::subscribe::register_methods(&mut calls, &context, peers::GrpcWorkLinks::new(self));
         produce::register_methods(&mut calls, &context);
         consume::register_methods(&mut calls, &context);
         topics::register_methods(&mut calls, &context);
@@ -239,7 +255,8 @@ impl Servers {
             methods: Arc::clone(&methods),
         };
         let handler = with_reflection(calls.into_handler(Routes::new(health)));
-        observer.instrument(with_authentication(context, methods, handler))
+        let handler = with_authentication(context, Arc::clone(&methods), handler);
+        ClientServices { handler: observer.instrument(handler), methods }
     }
 
     /// Serves other nodes until shutdown.
@@ -254,12 +271,13 @@ impl Servers {
         peers::NodeService { context, in_flight: Arc::clone(&in_flight), copy_guard }
             .register_methods(&mut calls);
         peers::RaftTransport::new(&self.service, closing).register_methods(&mut calls);
-        let handler =
-            self.with_forwarded_admin_calls(calls.into_handler(Routes::default()), in_flight);
+        peers::GrpcWorkLinks::new(&self).register_methods(&mut calls);
+        let handlers = self.node_handlers(calls.into_handler(Routes::default()), in_flight);
         let sockets = accept_nodes(socket, self.limits(), self.tls.nodes, HTTP2);
         // Use the largest windows: there are few nodes, and their messages are read promptly.
-        let limits = Http2Limits::new(self.service.config.limits.streams_per_connection, None);
-        serve(sockets, handler, limits, self.service.tasks.clone(), self.closing).await;
+        let streams_max = self.service.config.limits.streams_per_connection;
+        let limits = Http2Limits::new(streams_max.max(2 * peers::LINKS_PER_CONNECTION_MAX), None);
+        serve(sockets, handlers, limits, self.service.tasks.clone(), self.closing).await;
     }
 }
 

@@ -4,7 +4,6 @@
 //! [`RepollOnce`](highwater_transport::tasks::RepollOnce).
 
 use std::convert::Infallible;
-use std::sync::Arc;
 
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -18,18 +17,16 @@ use tonic::service::Routes;
 
 use super::calls::{CallHandler, Calls};
 use super::listener_context::deadline;
-use super::silence::{SilenceTimer, TimedSocket};
-use super::{
-    FRAME_BYTES_MAX, HEADER_BYTES_MAX, Http2Limits, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
-};
+use super::silence::{PING_INTERVAL, PING_TIMEOUT, SilenceTimer, TimedSocket};
+use super::{FRAME_BYTES_MAX, HEADER_BYTES_MAX, Http2Limits};
 use crate::env::Tasks;
-use crate::net::{ConnectionStream, Socket, run_http, serve_each};
+use crate::net::{ConnectionStream, Socket, run_http, serve_each, wait_until_set};
 
 /// Serves connections until `closing` is set, then stops accepting and lets open calls finish.
-/// Dropping the future closes them immediately.
-pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
+/// Dropping the future closes them immediately. `handler_for` builds each connection's handler.
+pub(super) async fn serve<I: Send + 'static>(
     sockets: ConnectionStream<I>,
-    handler: CallHandler,
+    handler_for: impl Fn(I, &Socket) -> CallHandler,
     limits: Http2Limits,
     tasks: Tasks,
     closing: watch::Receiver<bool>,
@@ -37,12 +34,8 @@ pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
     let http2 = settings(limits, tasks);
     let shutdown = closing.clone();
     let serve = |(info, socket): (I, Socket)| {
-        let handler = Arc::clone(&handler);
-        let with_info: CallHandler = Arc::new(move |mut request| {
-            request.extensions_mut().insert(info.clone());
-            handler(request)
-        });
-        serve_one(&http2, socket, with_info, shutdown.clone())
+        let handler = handler_for(info, &socket);
+        serve_one(&http2, socket, handler, shutdown.clone())
     };
     serve_each(sockets, closing, serve).await;
 }
@@ -67,8 +60,8 @@ fn settings(limits: Http2Limits, tasks: Tasks) -> Builder<Tasks> {
         .max_frame_size(FRAME_BYTES_MAX)
         .max_header_list_size(HEADER_BYTES_MAX)
         .max_concurrent_streams(limits.streams_max)
-        .keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT);
     http2
 }
 
@@ -76,7 +69,7 @@ fn serve_one(
     http2: &Builder<Tasks>,
     socket: Socket,
     handler: CallHandler,
-    shutdown: watch::Receiver<bool>,
+    mut closing: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + use<> {
     let timer = SilenceTimer::default();
     let socket = TimedSocket { socket, timer: timer.clone() };
@@ -84,6 +77,7 @@ fn serve_one(
         request.extensions_mut().insert(timer.clone());
         call_with_deadline(&handler, request.map(Body::new))
     };
+    let shutdown = async move { wait_until_set(&mut closing).await };
     run_http(http2.serve_connection(TokioIo::new(socket), service_fn(call)), shutdown)
 }
 
@@ -104,6 +98,8 @@ fn call_with_deadline(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use tonic::Code;
 
     use super::*;

@@ -52,6 +52,8 @@ pub(crate) struct Dialer {
     executor: Option<InlineExecutor>,
     sockets: HttpConnector<CachingResolver>,
     guard: Option<Arc<CopyGuard>>,
+    stream_window_bytes: u32,
+    connection_window_bytes: u32,
 }
 
 impl Dialer {
@@ -59,7 +61,25 @@ impl Dialer {
     pub(crate) fn new(tls: Option<Arc<NodeTls>>, tasks: Tasks) -> Self {
         let stage = tls.as_ref().map_or(TlsStage::Off, |tls| TlsStage::On(tls.mode()));
         let sockets = CachingResolver::new().connector(CONNECT_TIMEOUT);
-        Self { tls, stage, tasks, executor: None, sockets, guard: None }
+        Self {
+            tls,
+            stage,
+            tasks,
+            executor: None,
+            sockets,
+            guard: None,
+            stream_window_bytes: STREAM_WINDOW_BYTES,
+            connection_window_bytes: CONNECTION_WINDOW_BYTES,
+        }
+    }
+
+    /// Returns a dialer with these HTTP/2 receive windows instead of the largest.
+    pub(super) fn with_windows(self, stream_bytes: u32, connection_bytes: u32) -> Self {
+        Self {
+            stream_window_bytes: stream_bytes,
+            connection_window_bytes: connection_bytes,
+            ..self
+        }
     }
 
     /// Returns a dialer whose connections `guard` must allow. A running node uses only those.
@@ -177,8 +197,8 @@ impl Dialer {
             None => endpoint.executor(self.tasks.clone()),
         };
         Ok(endpoint
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .initial_stream_window_size(self.stream_window_bytes)
+            .initial_connection_window_size(self.connection_window_bytes)
             .http2_adaptive_window(false)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)

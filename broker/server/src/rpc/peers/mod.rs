@@ -3,11 +3,12 @@
 //! Unlike the client protocols, this module may use `cluster` directly: forwarded requests were
 //! authorized on the node that received them.
 
-mod admin_socket;
 mod batches;
 mod copy_guard;
 mod dial;
 pub(super) mod failures;
+mod forwarded_calls;
+mod forwarding;
 mod inline_executor;
 mod node_methods;
 mod nodes;
@@ -17,6 +18,7 @@ mod preflight;
 mod probe;
 mod raft_transport;
 mod sender;
+mod work_links;
 
 pub(crate) use copy_guard::CopyGuard;
 pub(crate) use dial::Dialer;
@@ -25,3 +27,4 @@ pub(crate) use peer_calls::GrpcPeerCalls;
 pub(crate) use peer_streams::GrpcPeerStreams;
 pub(crate) use preflight::Preflight;
 pub(super) use raft_transport::RaftTransport;
+pub(super) use work_links::{GrpcWorkLinks, LINKS_PER_CONNECTION_MAX};

@@ -25,6 +25,13 @@ pub(super) fn insert_identity(metadata: &mut MetadataMap, cluster_id: &str, node
     }
 }
 
+/// Like [`insert_identity`], for metadata in which a client may have claimed one.
+pub(super) fn replace_identity(metadata: &mut MetadataMap, cluster_id: &str, node: NodeId) {
+    metadata.remove(CLUSTER);
+    metadata.remove(NODE);
+    insert_identity(metadata, cluster_id, node);
+}
+
 /// The sender of a call. Older versions send no identity.
 pub(super) struct Sender<'a> {
     /// The cluster id that it claims.

@@ -18,6 +18,18 @@ impl Authenticator {
         authorization: Option<&str>,
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
+        let principal = self.identify_request(connection, authorization, call).await?;
+        self.quotas.take_connection_slot(&principal, &connection.slot)?;
+        Ok(principal)
+    }
+
+    /// Like [`Self::authenticate_request`], but does not count the connection against a quota.
+    pub(crate) async fn identify_request(
+        &self,
+        connection: &Connection,
+        authorization: Option<&str>,
+        call: &'static str,
+    ) -> Result<Principal, BrokerError> {
         // Requests without credentials are checked later, so that health probes get a response.
         if !connection.is_admin_socket && (authorization.is_some() || connection.user.is_some()) {
             self.node.check_confirmed()?;
@@ -25,7 +37,7 @@ impl Authenticator {
         let is_needed =
             !connection.is_admin_socket && self.authorizer.access().state() != AuthState::Open;
         let Some(authorization) = authorization.filter(|_| is_needed) else {
-            return self.authenticate_connection(connection, call);
+            return Ok(self.identify_connection(connection).with_call(call));
         };
         let principal =
             self.authenticate_header(connection, authorization).await.inspect_err(|error| {
@@ -37,7 +49,7 @@ impl Authenticator {
             let user = parse_basic_auth(authorization).map(|(user, _)| user).unwrap_or_default();
             self.authorizer.audit_tolerated_login(&user, &connection.host, call);
         }
-        self.admit_connection(connection, principal, call)
+        Ok(principal.with_host(&connection.host).with_call(call))
     }
 
     /// Authenticates by the connection alone: the admin socket, or a client certificate.
@@ -46,8 +58,14 @@ impl Authenticator {
         connection: &Connection,
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
+        let principal = self.identify_connection(connection).with_call(call);
+        self.quotas.take_connection_slot(&principal, &connection.slot)?;
+        Ok(principal)
+    }
+
+    fn identify_connection(&self, connection: &Connection) -> Principal {
         if connection.is_admin_socket {
-            return Ok(Principal::authenticated("local", AuthMethod::AdminSocket).with_call(call));
+            return Principal::authenticated("local", AuthMethod::AdminSocket);
         }
         let principal = match &connection.user {
             Some(user) if self.authorizer.access().state() != AuthState::Open => {
@@ -55,7 +73,7 @@ impl Authenticator {
             }
             _ => Principal::anonymous(),
         };
-        self.admit_connection(connection, principal, call)
+        principal.with_host(&connection.host)
     }
 
     /// Counts the connection against the principal's quota.

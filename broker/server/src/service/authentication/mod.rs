@@ -1,7 +1,7 @@
 //! Authentication by password, API key, token, certificate or console session.
 
-mod admin_socket;
 pub(super) mod credentials;
+mod forwarded;
 mod passwords;
 pub(super) mod provider;
 pub(super) mod sessions;

@@ -1,32 +1,47 @@
-//! Decides whether a call from another node's admin socket is accepted here.
+//! Decides whether a call that another node forwards is accepted here.
 //!
-//! Such a call has every permission, so the sender must be a node of this cluster. The sender gains
-//! no privileges: a node can already change users and permissions through the internal port.
+//! The sender states who the caller is, so it must be a node of this cluster. It gains no
+//! privileges: a node can already change users and permissions through the internal port.
 
 use highwater_proto::v1::AuthState;
 
 use super::Authenticator;
+use crate::access::{AuthMethod, Principal};
 use crate::error::BrokerError;
 use crate::service::NodeId;
 
 impl Authenticator {
-    /// Fails unless `sender` may forward calls from its admin socket to this node.
-    /// `is_certified` means that the sender's TLS certificate confirms its ID.
-    pub(crate) fn admit_admin_call_for_node(
+    /// Accepts a client that another node has authenticated, unless this node knows that its
+    /// credential is no longer valid.
+    pub(crate) fn identify_forwarded(
+        &self,
+        principal: Principal,
+        call: &'static str,
+    ) -> Result<Principal, BrokerError> {
+        assert_ne!(*principal.auth_method(), AuthMethod::AdminSocket);
+        let principal = principal.with_call(call);
+        if *principal.auth_method() != AuthMethod::Anonymous {
+            self.node.check_confirmed()?;
+            self.authorizer.check_credential(&principal)?;
+        }
+        Ok(principal)
+    }
+
+    /// Returns `sender` if it may forward calls to this node. `is_certified` means that its TLS
+    /// certificate confirms its ID.
+    pub(crate) fn admit_forwarder(
         &self,
         sender: Option<NodeId>,
         is_certified: bool,
-    ) -> Result<(), BrokerError> {
+    ) -> Result<NodeId, BrokerError> {
         let view = self.node.shared_member_view()?;
         if !is_trusted(view.access.state(), is_certified, self.config.is_internal_loopback()) {
             return Err(BrokerError::NotAllowed {
-                why: "with authorization on, calls from another node's admin socket require \
-                      internal_tls"
-                    .to_owned(),
+                why: "with authorization on, forwarded calls require internal_tls".to_owned(),
             });
         }
         match sender.filter(|sender| *sender != self.node.id()) {
-            Some(sender) if view.nodes.contains_key(&sender) => Ok(()),
+            Some(sender) if view.nodes.contains_key(&sender) => Ok(sender),
             Some(sender) => Err(BrokerError::NotReady {
                 why: format!("node {sender} is not in this node's metadata yet"),
             }),

@@ -32,6 +32,7 @@ mod topic;
 mod transaction;
 
 use std::path::PathBuf;
+use std::sync::Once;
 use std::time::Duration;
 
 use highwater_client::{
@@ -52,6 +53,12 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// A likely misspelling of [`SERVERS_VARIABLE`], since the flag is `--server`. Ignoring it silently
 /// would send commands to the wrong cluster.
 const MISSPELLED_VARIABLE: &str = "HIGHWATER_SERVER";
+
+/// Prints the first message, since a command may use several clients.
+fn note_forwarding(message: &str) {
+    static NOTED: Once = Once::new();
+    NOTED.call_once(|| output::notice(&format!("note: {message}")));
+}
 
 /// The connection settings and global options of one invocation.
 #[derive(Debug)]
@@ -114,7 +121,8 @@ impl Session {
     }
 
     fn builder(&self) -> Result<ClientBuilder, Failure> {
-        let builder = self.profile.builder()?.client_id("broker-cli");
+        let builder =
+            self.profile.builder()?.client_id("broker-cli").on_forwarding(note_forwarding);
         Ok(builder.connect_timeout(self.timeout).request_timeout(self.timeout))
     }
 

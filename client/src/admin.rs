@@ -15,7 +15,9 @@ use tonic::Code;
 
 use crate::client::Client;
 use crate::config::Backoff;
+use crate::connections::{GuardedChannel, cluster_service, parse_forwarded};
 use crate::error::{AdminError, Refusal, reason};
+use crate::metadata::with_timeout;
 use crate::record::Event;
 use crate::types::{
     ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched, NewTopic, NodeDescription,
@@ -219,9 +221,25 @@ impl Admin {
     }
 
     /// Returns the address that this client uses for a node: a bootstrap address at which only that
-    /// node has responded, or else the address that the node advertises.
+    /// node has responded, the address that the node advertises, or that of a node which forwards
+    /// the calls.
     pub fn address_of(&self, node: &NodeDescription) -> String {
-        self.client.shared.connections.routes.address(node.id, &node.address).to_string()
+        let address = self.client.shared.connections.routes.address(node.id, &node.address);
+        parse_forwarded(&address).map_or(&*address, |(_, entry)| entry).to_owned()
+    }
+
+    /// Checks that a call reaches this node, directly or through another.
+    pub async fn ping_node(&self, node: &NodeDescription) -> Result<(), Refusal> {
+        let shared = &self.client.shared;
+        let timeout = shared.config.request_timeout;
+        let ping = |channel: GuardedChannel| {
+            let request = v1::GetClusterRequest { client: Some(shared.connections.client_info()) };
+            with_timeout(
+                timeout,
+                async move { cluster_service(channel).get_cluster(request).await },
+            )
+        };
+        shared.connections.call_node(node, timeout, ping).await.map(drop)
     }
 
     /// Returns whether the cluster is healthy, and any problems.

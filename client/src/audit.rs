@@ -25,11 +25,12 @@ impl Admin {
 
     async fn flush_audit_on(&self, node: &NodeDescription) -> Result<(), Refusal> {
         let shared = &self.client.shared;
+        let timeout = shared.config.request_timeout / 2;
         let flush = |channel: GuardedChannel| {
-            with_timeout(shared.config.request_timeout / 2, async move {
+            with_timeout(timeout, async move {
                 AuditServiceClient::new(channel).flush_audit(v1::FlushAuditRequest {}).await
             })
         };
-        shared.connections.call_node(node, flush).await.map(drop)
+        shared.connections.call_node(node, timeout, flush).await.map(drop)
     }
 }

@@ -37,7 +37,7 @@ const AUTH_FAILURES_MAX: u32 = 4;
 pub(crate) struct Shared {
     pub(crate) config: ClientConfig,
     pub(crate) env: Env,
-    pub(crate) connections: Connections,
+    pub(crate) connections: Arc<Connections>,
     pub(crate) metadata: Metadata,
     pub(crate) schema_prefixes: PrefixCache,
 }
@@ -89,6 +89,7 @@ impl Client {
         match reached {
             Ok(Ok(())) => {
                 client.shared.metadata.identify_aliases(&client.shared.connections).await;
+                client.shared.metadata.prefer_aliases();
                 Ok(client)
             }
             Ok(Err(error)) => Err(error),

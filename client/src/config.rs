@@ -68,6 +68,7 @@ pub(crate) struct ClientConfig {
     pub(crate) tls: Option<ClientTlsConfig>,
     /// The credentials sent with every call.
     pub(crate) authorization: Option<AuthHeader>,
+    pub(crate) on_forwarding: Option<fn(&str)>,
 }
 
 /// Builds a [`Client`](crate::Client).
@@ -106,6 +107,7 @@ impl Default for ClientBuilder {
             registers_schemas: true,
             tls: None,
             authorization: None,
+            on_forwarding: None,
         };
         let servers = format!("127.0.0.1:{DEFAULT_PORT}");
         Self { servers, tls: TlsFiles::default(), credentials: None, config }
@@ -229,6 +231,14 @@ impl ClientBuilder {
     /// took 1.5 s or longer. It allows one probe after 250 ms.
     pub fn connection_breaker(mut self, policy: BreakerPolicy) -> Self {
         self.config.breaker = policy;
+        self
+    }
+
+    /// Sets a function that is called once, when a node first forwards a call because the client
+    /// cannot connect to its target directly. It receives the message that the client also logs,
+    /// and must not block.
+    pub fn on_forwarding(mut self, report: fn(&str)) -> Self {
+        self.config.on_forwarding = Some(report);
         self
     }
 

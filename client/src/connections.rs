@@ -11,9 +11,10 @@
 mod admin_socket;
 mod guarded;
 mod routes;
+mod search;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_proto::admin_socket::parse_node_address;
@@ -27,6 +28,7 @@ use highwater_transport::grpc;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::{ClientTlsConfig, Endpoint};
 use tonic::{Code, Streaming};
@@ -39,7 +41,8 @@ use crate::error::{Refusal, reason};
 use crate::types::NodeDescription;
 use admin_socket::AdminSocket;
 pub(crate) use guarded::{BrokerWait, GuardedChannel};
-pub(crate) use routes::Routes;
+pub(crate) use routes::{Routes, parse_forwarded};
+use search::Search;
 
 /// The HTTP/2 receive window of one stream.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -71,7 +74,7 @@ pub(crate) const FEATURE_LEVEL: u32 = 6;
 /// The circuit breaker state of one broker address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionState {
-    /// The broker's address, as `host:port`.
+    /// The broker's address, as `host:port`, or as `node 2 via host:port` if calls are forwarded.
     pub address: String,
     /// Normally closed. While the breaker is open, calls to this address fail immediately.
     pub state: BreakerState,
@@ -135,23 +138,29 @@ pub(crate) struct Connections {
     env: Env,
     policy: BreakerPolicy,
     table: Mutex<Table>,
+    /// The latest search for a route to each node.
+    searches: Mutex<BTreeMap<u64, Search>>,
+    /// For the searches' tasks, which must not keep a dropped client's connections open.
+    this: Weak<Self>,
 }
 
 impl Connections {
-    pub(crate) fn new(config: &ClientConfig, env: Env) -> Self {
+    pub(crate) fn new(config: &ClientConfig, env: Env) -> Arc<Self> {
         let client_id = config.client_id.clone();
         let connect_timeout = config.connect_timeout.min(TCP_CONNECT_MAX);
-        Self {
+        Arc::new_cyclic(|this| Self {
             client_id,
             connect_timeout,
             tls: config.tls.clone(),
             authorization: config.authorization.clone(),
             socket: AdminSocket::from_config(config),
-            routes: Arc::new(Routes::new(&config.bootstrap)),
+            routes: Arc::new(Routes::new(&config.bootstrap, config.on_forwarding)),
             env,
             policy: config.breaker,
             table: Mutex::default(),
-        }
+            searches: Mutex::default(),
+            this: this.clone(),
+        })
     }
 
     /// Returns the timeout for establishing a connection.
@@ -178,8 +187,19 @@ impl Connections {
         table.pools.iter().map(state).collect()
     }
 
-    /// Returns the channel for short calls to an address. It connects on first use.
-    pub(crate) fn channel(&self, address: &Arc<str>) -> Result<GuardedChannel, Refusal> {
+    /// Returns the channel for short calls to the node at an address. The first use of an advertised
+    /// address waits for a probe, at most until `deadline`.
+    pub(crate) async fn channel(
+        &self,
+        address: &Arc<str>,
+        deadline: Instant,
+    ) -> Result<GuardedChannel, Refusal> {
+        let replacement = self.prepare(address, deadline).await?;
+        self.pooled_channel(replacement.as_ref().unwrap_or(address))
+    }
+
+    /// Returns the channel for short calls to exactly this address. It connects on first use.
+    fn pooled_channel(&self, address: &Arc<str>) -> Result<GuardedChannel, Refusal> {
         self.with_pool(address, |pool| {
             pool.other.retain(|connection| !connection.channel.is_closed());
             if pool.other.is_empty() {
@@ -190,16 +210,21 @@ impl Connections {
     }
 
     /// Makes a call whose result depends on the node that serves it. Repeats it at the node's next
-    /// address if it fails or reaches another node, so it must be idempotent.
+    /// address if it fails or reaches another node, so it must be idempotent. `timeout` limits the
+    /// wait for a route.
     pub(crate) async fn call_node<T, F: Future<Output = Result<T, Refusal>>>(
         &self,
         node: &NodeDescription,
+        timeout: Duration,
         call: impl Fn(GuardedChannel) -> F,
     ) -> Result<T, Refusal> {
         let mut tried = Vec::new();
         let mut address = self.routes.address(node.id, &node.address);
         loop {
-            let result = call(self.channel(&address)?).await;
+            let result = match self.prepare_exactly(&address, timeout).await {
+                Ok(()) => call(self.pooled_channel(&address)?.with_expected_node(node.id)).await,
+                Err(refusal) => Err(refusal),
+            };
             let next = self.routes.address(node.id, &node.address);
             if next == address {
                 return result;
@@ -212,8 +237,14 @@ impl Connections {
         }
     }
 
-    /// Reserves a slot for a long-lived stream, adding a connection if all are full.
-    pub(crate) fn slot(&self, address: &Arc<str>, traffic: Traffic) -> Result<StreamSlot, Refusal> {
+    /// Reserves a slot for a long-lived stream, adding a connection if all are full. The first use of
+    /// an advertised address waits for a probe.
+    pub(crate) async fn slot(
+        &self,
+        address: &Arc<str>,
+        traffic: Traffic,
+    ) -> Result<StreamSlot, Refusal> {
+        self.prepare_exactly(address, self.connect_timeout).await?;
         self.with_pool(address, |pool| {
             let breaker = Arc::clone(&pool.breaker);
             let connections = match traffic {
@@ -273,7 +304,9 @@ impl Connections {
         breaker: &Arc<CircuitBreaker>,
     ) -> Result<Connection, Refusal> {
         let socket = self.socket.as_ref().map(AdminSocket::address).transpose()?;
-        let endpoint = self.endpoint(socket.as_deref().unwrap_or(address)).map_err(|error| {
+        let forwarded = parse_forwarded(address);
+        let entry = socket.as_deref().or(forwarded.map(|(_, entry)| entry));
+        let endpoint = self.endpoint(entry.unwrap_or(address)).map_err(|error| {
             let text = format!("'{address}' is not a valid address: {error}");
             Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, text)
         })?;
@@ -283,6 +316,7 @@ impl Connections {
         let channel = endpoint.connect_lazy();
         let channel = GuardedChannel::new(address, channel, Arc::clone(breaker), self.env.clone());
         let target = socket.map(|_| parse_node_address(address).unwrap_or_default());
+        let target = target.or(forwarded.map(|(node, _)| node));
         let channel = channel
             .with_routes(self.socket.is_none().then(|| Arc::clone(&self.routes)))
             .with_authorization(self.authorization.clone())
@@ -362,6 +396,8 @@ pub(crate) fn cluster_service(channel: GuardedChannel) -> ClusterServiceClient<G
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
     use crate::config::RetryPolicy;
 
@@ -378,10 +414,11 @@ mod tests {
             tls,
             authorization: None,
             registers_schemas: true,
+            on_forwarding: None,
         }
     }
 
-    fn connections(tls: Option<ClientTlsConfig>) -> Connections {
+    fn connections(tls: Option<ClientTlsConfig>) -> Arc<Connections> {
         let env = Env::new(tokio::runtime::Handle::current(), Some(1));
         Connections::new(&config(tls), env)
     }
@@ -393,7 +430,7 @@ mod tests {
         let address = Arc::from(listener.local_addr().unwrap().to_string());
         let connections = connections(Some(ClientTlsConfig::new()));
         for _ in 0..2 {
-            let mut service = cluster_service(connections.channel(&address).unwrap());
+            let mut service = cluster_service(connections.pooled_channel(&address).unwrap());
             let call = service.get_cluster(v1::GetClusterRequest::default());
             let response = tokio::time::timeout(Duration::from_secs(60), call).await;
             let refusal =
@@ -413,10 +450,10 @@ mod tests {
             let pool = &table.pools[&address];
             (pool.publishing.len(), pool.other.len())
         };
-        let take = |traffic| connections.slot(&address, traffic).unwrap();
+        let take = |traffic| connections.slot(&address, traffic).now_or_never().unwrap().unwrap();
         let reading: Vec<_> = (0..=STREAMS_MAX).map(|_| take(Traffic::Other)).collect();
         let publishing = take(Traffic::Publishing);
-        connections.channel(&address).unwrap();
+        connections.pooled_channel(&address).unwrap();
         assert_eq!(count(), (1, 2));
         drop((reading, publishing));
         let _one = take(Traffic::Other);

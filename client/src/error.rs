@@ -270,7 +270,10 @@ fn was_not_accepted(status: &tonic::Status) -> bool {
     let mut sources =
         std::iter::successors(std::error::Error::source(status), |error| error.source());
     sources.any(|error| {
-        error.is::<tonic::ConnectError>() || error.downcast_ref().is_some_and(is_graceful_go_away)
+        error.is::<tonic::ConnectError>()
+            || error.downcast_ref().is_some_and(is_graceful_go_away)
+            // The connection closed while the call was still queued.
+            || error.downcast_ref().is_some_and(hyper::Error::is_canceled)
     })
 }
 

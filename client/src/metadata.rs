@@ -191,6 +191,19 @@ impl Metadata {
         _ = tokio::time::timeout(IDENTIFY_TIMEOUT, probes).await;
     }
 
+    /// Starts with a node that a bootstrap address leads to, if the others may need forwarding. A
+    /// short-lived client then often needs no other.
+    pub(crate) fn prefer_aliases(&self) {
+        let preferred = self.routes.nodes_to_prefer();
+        let mut state = self.state.lock();
+        let Some(node) = preferred.get(state.rotation % preferred.len().max(1)) else { return };
+        if let Some(index) = state.advertised.keys().position(|id| id == node) {
+            state.sticky = index;
+            // The rotation advances before each use.
+            state.rotation = index + state.advertised.len() - 1;
+        }
+    }
+
     /// Returns the addresses to query in a refresh. An unreachable node may respond at a bootstrap
     /// address that was down so far, so those come first.
     fn refresh_candidates(&self) -> Vec<Arc<str>> {
@@ -331,7 +344,8 @@ impl Metadata {
         address: &Arc<str>,
     ) -> Result<(), Refusal> {
         let response = async {
-            let mut service = cluster_service(connections.channel(address)?);
+            let deadline = self.env.now() + ATTEMPT_TIMEOUT;
+            let mut service = cluster_service(connections.channel(address, deadline).await?);
             let client = Some(connections.client_info());
             let mut request = tonic::Request::new(v1::GetClusterRequest { client });
             request.set_timeout(ATTEMPT_TIMEOUT);
@@ -351,7 +365,8 @@ impl Metadata {
         topic: &str,
     ) -> (&'a Arc<str>, Result<v1::GetMetadataResponse, Refusal>) {
         let response = async {
-            let mut service = cluster_service(connections.channel(address)?);
+            let deadline = self.env.now() + ATTEMPT_TIMEOUT;
+            let mut service = cluster_service(connections.channel(address, deadline).await?);
             let client = Some(connections.client_info());
             let topics = vec![topic.to_owned()];
             let mut request = tonic::Request::new(v1::GetMetadataRequest { client, topics });
@@ -367,6 +382,7 @@ impl Metadata {
         if !nodes.is_empty() {
             nodes.retain(|node| !node.address.is_empty());
             nodes.sort_by_key(|node| node.id);
+            self.routes.set_nodes(&nodes);
             let mut state = self.state.lock();
             let alive: Vec<usize> = (0..nodes.len()).filter(|index| nodes[*index].alive).collect();
             // A dead node's address may lead to a broker that has lost its data.

@@ -258,7 +258,7 @@ impl Admin {
                     let timeout = shared.config.request_timeout / 2;
                     let request = || tonic::Request::new(AnyMessage::new(request.clone()));
                     let attempt = |channel| send(channel, R::PATH, request(), timeout);
-                    match shared.connections.call_node(leader, attempt).await {
+                    match shared.connections.call_node(leader, timeout, attempt).await {
                         Ok(response) => return Ok(decode(response)?.into_inner()),
                         Err(refusal) => refusal,
                     }

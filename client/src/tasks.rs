@@ -10,6 +10,8 @@ pub(crate) enum Task {
     /// Drives one HTTP/2 connection. Its calls fail as on any broken connection, and the next call
     /// reconnects.
     Connection,
+    /// Looks for a route to one node. The calls that wait for it fail, and the next one restarts it.
+    RouteSearch,
     /// Refreshes a topic's metadata once. The refresh fails; if that persists, events time out and
     /// consumers report a stall.
     MetadataRefresh,

@@ -133,12 +133,16 @@ impl Admin {
                 if let Some((name, value)) = &options.header {
                     request.metadata_mut().insert(*name, value.clone());
                 }
-                let channel = shared.connections.channel(&address).map_err(AdminError::Refused)?;
-                if let Some(attempts) = options.attempts {
-                    attempts.fetch_add(1, Ordering::Relaxed);
-                }
-                let channel = channel.with_isolation(options.isolation);
-                let refusal = match send(channel, path, request, attempt_timeout).await {
+                let attempt = async {
+                    let deadline = shared.env.now() + attempt_timeout;
+                    let channel = shared.connections.channel(&address, deadline).await?;
+                    if let Some(attempts) = options.attempts {
+                        attempts.fetch_add(1, Ordering::Relaxed);
+                    }
+                    let timeout = deadline.saturating_duration_since(shared.env.now());
+                    send(channel.with_isolation(options.isolation), path, request, timeout).await
+                };
+                let refusal = match attempt.await {
                     Ok(response) => {
                         shared.metadata.record_reachability(&address, true);
                         log_warnings(path, &response);

@@ -1,11 +1,10 @@
-//! Diagnoses why a request to a reachable cluster timed out, by probing the nodes' advertised
-//! addresses and fetching the cluster's health.
+//! Diagnoses why a request to a reachable cluster timed out, by calling each node and fetching
+//! the cluster's health.
 
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_client::{Admin, Client, NodeDescription};
-use tokio::net::TcpStream;
+use highwater_client::{Admin, Client, NodeDescription, reason};
 
 use crate::failure::Failure;
 
@@ -19,7 +18,7 @@ pub(super) async fn diagnose(client: &Client, failure: Failure) -> Failure {
         return failure;
     };
     if !unreachable.is_empty() {
-        let hint = "check that these brokers are running, and that their listen.advertise (--advertise) is an address that clients can reach";
+        let hint = "check that these brokers are running, and that the other nodes can reach them: 'broker-cli cluster health'";
         return failure.with_cause(&unreachable.join("; ")).hint(hint);
     }
     match problems.is_empty() {
@@ -28,32 +27,34 @@ pub(super) async fn diagnose(client: &Client, failure: Failure) -> Failure {
     }
 }
 
-/// Whether calls to a node go to its advertised address, and not through the admin socket or to a
-/// bootstrap address.
-pub(super) fn uses_advertised_address(admin: &Admin, node: &NodeDescription) -> bool {
-    let address = &node.address;
-    !address.is_empty() && !address.starts_with("unix:") && admin.address_of(node) == *address
+/// Describes why no call reaches a node, directly or through another. Returns `None` if one does.
+pub(super) async fn reachability_problem(admin: &Admin, node: &NodeDescription) -> Option<String> {
+    // The admin socket reaches what its node reaches, and the cluster's health covers that.
+    if node.address.is_empty() || node.address.starts_with("unix:") {
+        return None;
+    }
+    let refusal = admin.ping_node(node).await.err()?;
+    matches!(refusal.reason(), reason::CONNECTION | reason::CIRCUIT_OPEN)
+        .then(|| format!("node {} cannot be reached from here ({})", node.id, refusal.message))
 }
 
-/// Describes each node that cannot be reached at its advertised address.
+/// Describes the problem of a node that has not responded within `timeout`.
+pub(super) fn no_response(node: &NodeDescription, timeout: Duration) -> String {
+    let NodeDescription { id, address, .. } = node;
+    format!("node {id} cannot be reached from here (no response at {address} within {timeout:?})")
+}
+
+/// Describes each node that no call reaches.
 async fn unreachable(client: &Client) -> Vec<String> {
-    let admin = client.admin();
+    let admin = &client.admin();
     let Ok(cluster) = admin.cluster_info().await else { return Vec::new() };
-    let nodes = cluster.nodes.into_iter().filter(|node| uses_advertised_address(&admin, node));
-    let probes = nodes.map(|node| async move {
+    let probes = cluster.nodes.into_iter().map(|node| async move {
         // Use half of the time limit, so that one unresponsive node cannot use it all and lose the
         // results for the other nodes.
-        let connecting =
-            tokio::time::timeout(DIAGNOSIS_TIMEOUT / 2, TcpStream::connect(&node.address));
-        let cause = match connecting.await {
-            Ok(Ok(_)) => return None,
-            Ok(Err(error)) => error.to_string(),
-            Err(_elapsed) => "no response".to_owned(),
-        };
-        let (id, address) = (node.id, node.address);
-        Some(format!(
-            "node {id} advertises {address} to clients, which cannot be reached from here ({cause})"
-        ))
+        let timeout = DIAGNOSIS_TIMEOUT / 2;
+        let problem = tokio::time::timeout(timeout, reachability_problem(admin, &node)).await;
+        // That is too short to find a route to a live node whose address drops packets.
+        problem.unwrap_or_else(|_elapsed| (!node.alive).then(|| no_response(&node, timeout)))
     });
     join_all(probes).await.into_iter().flatten().collect()
 }

@@ -1,8 +1,8 @@
 //! `cluster health`: prints or waits for the cluster's health, or checks that a node can be
 //! stopped.
 //!
-//! The cluster evaluates its own health. The CLI adds one check: that it can reach each node's
-//! advertised address. What needs attention in applications does not affect the exit code.
+//! The cluster evaluates its own health. The CLI adds one check: that its calls reach each
+//! node. What needs attention in applications does not affect the exit code.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -11,10 +11,9 @@ use highwater_client::inspection::{Attention, is_risk};
 use highwater_client::{Admin, HealthCheck, escape, reason};
 use indicatif::ProgressBar;
 use serde::Serialize;
-use tokio::net::TcpStream;
 
 use super::Session;
-use super::diagnosis::uses_advertised_address;
+use super::diagnosis::{no_response, reachability_problem};
 use crate::args::OutputArgs;
 use crate::env;
 use crate::failure::{Exit, Failure};
@@ -27,8 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a problem that needs an operator must persist before `--wait` gives up. A partition can
 /// briefly appear lost while its replicas move.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node may take to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it may take to find a route to a node and call it.
+const REACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long `--wait` looks for events at risk, once it has its result.
 const RISKS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,7 +59,7 @@ struct NodeStopView {
 /// The result of one check that `--wait` repeats.
 struct Attempt {
     check: HealthCheck,
-    /// Nodes whose advertised address cannot be reached. They are probed only if the check passed.
+    /// Nodes that no call reaches. They are probed only if the check passed.
     unreachable: Vec<String>,
     /// The summary to print; only present if the check of the whole cluster passed.
     summary: Option<HealthView>,
@@ -200,26 +199,17 @@ async fn summary(session: &Session, admin: &Admin) -> Result<HealthView, Failure
     Ok(session.with_timeout(HEALTH_CONTEXT, admin.health()).await?.into())
 }
 
-/// Describes each live node that cannot be reached at its advertised address.
+/// Describes each live node that no call reaches, directly or through another node.
 async fn unreachable_nodes(
     session: &Session,
     admin: &Admin,
     dead_nodes: &[u64],
 ) -> Result<Vec<String>, Failure> {
     let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
-    let alive =
-        cluster.nodes.into_iter().filter(|node| node.alive && uses_advertised_address(admin, node));
+    let alive = cluster.nodes.into_iter().filter(|node| node.alive);
     let probes = alive.filter(|node| !dead_nodes.contains(&node.id)).map(|node| async move {
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&node.address)).await;
-        let cause = match connected {
-            Ok(Ok(_)) => return None,
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no response within {CONNECT_TIMEOUT:?}"),
-        };
-        Some(format!(
-            "node {} advertises {} to clients, which cannot be reached from here ({cause}): check its listen.advertise",
-            node.id, node.address
-        ))
+        let problem = tokio::time::timeout(REACH_TIMEOUT, reachability_problem(admin, &node)).await;
+        problem.unwrap_or_else(|_elapsed| Some(no_response(&node, REACH_TIMEOUT)))
     });
     Ok(futures::future::join_all(probes).await.into_iter().flatten().collect())
 }

@@ -167,20 +167,49 @@ async fn each_mapped_port_is_used_for_its_node_even_if_it_opens_late() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unreachable_advertised_address_is_reported_with_its_setting() {
+async fn commands_work_through_one_node_and_note_that_once() {
     let (nodes, dead) = Nodes::start_unreachable(3).await;
+    let first = nodes.addresses()[0].to_string();
+    nodes.run_ok(&first, &["topic", "create", "orders", "-p", "3", "-r", "1"]);
+    for partition in ["0", "1", "2"] {
+        nodes.run_ok(&first, &["produce", "orders", "-p", partition]);
+    }
+    let all = "hello\n".repeat(3);
+    let consumed = nodes.cli(&first, "60s", &["consume", "orders"]);
+    assert_eq!(stdout(&consumed), all);
+    let notes = stderr(&consumed);
+    assert_eq!(notes.matches("note: cannot connect directly").count(), 1, "{notes}");
+    assert!(notes.contains(&dead) && notes.contains(&first), "{notes}");
+    let local = nodes.cli(&first, "60s", &["topic", "list"]);
+    assert_eq!(stderr(&local), "", "this command needs no other node");
+
+    let in_group = ["consume", "orders", "-g", "billing", "-o", "start", "-n", "3"];
+    assert_eq!(nodes.run_ok(&first, &in_group), all);
+    assert!(nodes.run_ok(&first, &["group", "list"]).contains("billing"));
+    nodes.run_ok(&first, &["queue", "create", "jobs", "--topic", "orders"]);
+    assert_eq!(nodes.run_ok(&first, &["consume", "--queue", "jobs", "-n", "3"]), all);
+    nodes.run_ok(&first, &["cluster", "health", "--wait"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_is_down_is_reported_as_unreachable_and_not_as_forwarded() {
+    let nodes = Nodes::start(3, |_| {}).await;
     let first = nodes.addresses()[0].to_string();
     let client = Client::connect(&first).await.unwrap();
     create_orders(&client).await;
     let partitions = client.admin().get_topic("orders").await.unwrap().partitions;
-    let elsewhere = partitions.iter().find(|partition| partition.replicas != [1]).unwrap();
-    let partition = elsewhere.partition.to_string();
-    let output = nodes.cli(&first, "5s", &["produce", "orders", "-p", &partition]);
+    let last = nodes.brokers[2].node().id();
+    let lost = partitions.iter().find(|partition| partition.replicas == [last]).unwrap();
+    soon("stopping", nodes.brokers[2].stop()).await;
+    let output = nodes.cli(&first, "3s", &["produce", "orders", "-p", &lost.partition.to_string()]);
     let message = stderr(&output);
     assert_eq!(output.status.code(), Some(5), "{message}");
-    assert!(message.contains("published 0 events"), "{message}");
-    assert!(message.contains(&dead) && message.contains("listen.advertise"), "{message}");
-    assert!(!message.contains("node 1 advertises"), "{message}");
+    assert!(!message.contains("note:"), "{message}");
+    let members = client.admin().cluster_info().await.unwrap().nodes;
+    let down = members.iter().find(|node| node.id == last).unwrap();
+    let error = client.admin().ping_node(down).await.unwrap_err();
+    assert!(error.is_retriable(), "{error}");
+    assert_eq!(client.admin().address_of(down), down.address);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -238,10 +238,14 @@ impl Service {
             let mut last_error =
                 Refusal::connection("no broker address is known").into_not_written();
             for address in shared.metadata.candidates(NodeOrder::Sticky) {
-                let remaining = deadline.saturating_duration_since(shared.env.now());
-                let channel = shared.connections.channel(&address).map_err(AskError::Refused)?;
-                let refusal = match with_timeout(remaining + GRACE, call(channel, remaining)).await
-                {
+                let outcome = match shared.connections.channel(&address, deadline).await {
+                    Ok(channel) => {
+                        let remaining = deadline.saturating_duration_since(shared.env.now());
+                        with_timeout(remaining + GRACE, call(channel, remaining)).await
+                    }
+                    Err(refusal) => Err(refusal),
+                };
+                let refusal = match outcome {
                     Ok(response) => {
                         shared.metadata.record_reachability(&address, true);
                         return Ok(response);

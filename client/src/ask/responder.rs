@@ -306,7 +306,7 @@ impl ResponderTask {
 
     async fn open_at(&self, address: Arc<str>) -> Result<ServeStream, Refusal> {
         let connections = &self.client.shared.connections;
-        let slot = connections.slot(&address, Traffic::Other)?;
+        let slot = connections.slot(&address, Traffic::Other).await?;
         let (outgoing, receiver) = mpsc::unbounded_channel();
         let init = v1::ServeInit {
             client: Some(connections.client_info()),

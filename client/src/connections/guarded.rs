@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use highwater_proto::admin_socket::TARGET_NODE_KEY;
 use highwater_proto::isolation::{self, Isolation};
-use highwater_proto::responder::EXPECTED_CLUSTER_HEADER;
+use highwater_proto::responder::{EXPECTED_CLUSTER_HEADER, FORWARDER_HEADER};
 use highwater_proto::{client_id, transaction};
 use tonic::Code;
 use tonic::body::Body;
@@ -20,16 +20,24 @@ use tonic::codegen::{Service, StdError, http};
 use tonic::transport::Channel;
 use tonic_types::{ErrorDetails, StatusExt};
 
-use super::Routes;
+use super::routes::{Routes, responder_of};
 use crate::breaker::{BreakerState, CallOutcome, CircuitBreaker, Permit};
 use crate::credentials::AuthHeader;
 use crate::env::Env;
-use crate::error::reason;
+use crate::error::{Refusal, reason};
 
 /// A request extension with the time that the broker may deliberately wait before it responds, as
 /// in a long poll. This time does not count towards a slow call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BrokerWait(pub(crate) Duration);
+
+/// A call that only tests a route. It bypasses the circuit breaker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Probe {
+    /// It carries no credentials, because the address may lead to another cluster.
+    Anonymous,
+    Authenticated,
+}
 
 /// A channel that checks a circuit breaker before each call, and adds the credentials.
 #[derive(Clone, Debug)]
@@ -45,17 +53,23 @@ pub(crate) struct GuardedChannel {
     /// The name of the transaction in which the channel's produce stream publishes.
     transaction: Option<http::HeaderValue>,
     isolation: Isolation,
-    /// The node that the admin socket forwards each call to. `None` on network connections.
+    /// The node that each call is forwarded to, by the admin socket or at a forwarded address.
     target_node: Option<u64>,
+    /// Fails the calls that another node has served.
+    expected_node: Option<u64>,
+    probe: Option<Probe>,
     /// Learns from each call's outcome. `None` on the admin socket, which reaches every node.
     routes: Option<Arc<Routes>>,
-    /// Set when the channel's background task has ended, after which every call fails.
+    /// Set when the pool must replace the connection: its background task has ended, or it leads to
+    /// a node that cannot forward its calls.
     is_closed: Arc<AtomicBool>,
 }
 
 /// A call in flight. If it is cancelled, it counts as a failure only if it was already slow.
 struct Call {
+    /// `None` for a probe.
     permit: Option<Permit>,
+    is_finished: bool,
     guarded: GuardedChannel,
     started: tokio::time::Instant,
     wait: Duration,
@@ -79,6 +93,8 @@ impl GuardedChannel {
             transaction: None,
             isolation: Isolation::default(),
             target_node: None,
+            expected_node: None,
+            probe: None,
             routes: None,
             is_closed,
         }
@@ -105,7 +121,17 @@ impl GuardedChannel {
         Self { isolation, ..self }
     }
 
-    /// Sets the node that the admin socket forwards calls to.
+    /// Makes calls fail if another node serves them, as can happen behind a load balancer.
+    pub(crate) fn with_expected_node(self, node: u64) -> Self {
+        Self { expected_node: Some(node), ..self }
+    }
+
+    pub(super) fn into_probe(self, probe: Probe) -> Self {
+        let authorization = self.authorization.filter(|_| probe == Probe::Authenticated);
+        Self { probe: Some(probe), authorization, ..self }
+    }
+
+    /// Sets the node that calls are forwarded to.
     pub(crate) fn with_target_node(self, target_node: Option<u64>) -> Self {
         Self { target_node, ..self }
     }
@@ -121,6 +147,67 @@ impl GuardedChannel {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
+    }
+
+    fn expected_cluster(&self) -> Option<http::HeaderValue> {
+        let routes = self.routes.as_ref()?;
+        match self.probe {
+            Some(Probe::Anonymous) => routes.cluster(),
+            Some(Probe::Authenticated) => {
+                routes.expected_cluster(&self.address).or_else(|| routes.cluster())
+            }
+            None => routes.expected_cluster(&self.address),
+        }
+    }
+
+    /// Returns the error for a response at a forwarded address that shows that the route does not
+    /// work. Other errors of the entry, such as those for credentials, are the caller's.
+    fn forwarding_failure(&self, headers: &http::HeaderMap) -> Option<StdError> {
+        let node = self.target_node.filter(|_| self.routes.is_some())?;
+        if responder_of(headers).is_some_and(|(responder, _)| responder == node) {
+            return None;
+        }
+        let cannot_forward = format!(
+            "cannot reach {}: the broker there does not forward calls; upgrade it, or use an address of node {node}",
+            self.address
+        );
+        let error: StdError = match tonic::Status::from_header_map(headers) {
+            // It has served the call itself.
+            None => tonic::Status::unavailable(cannot_forward).into(),
+            Some(status) if Refusal::from_status(&status).reason() == reason::NOT_READY => {
+                let text = match headers.contains_key(FORWARDER_HEADER) {
+                    true => format!("cannot reach {}: {}", self.address, status.message()),
+                    false => cannot_forward,
+                };
+                // This type marks a call that had no effect.
+                Box::new(tonic::ConnectError(text.into()))
+            }
+            Some(_) => return None,
+        };
+        // A load balancer may give the next connection to another node.
+        self.is_closed.store(true, Ordering::Release);
+        Some(error)
+    }
+
+    /// Learns from a broker's response. Fails if it came from another node than the expected one.
+    fn observe(&self, headers: &http::HeaderMap, has_asked: bool) -> Result<(), StdError> {
+        let Some(routes) = &self.routes else { return Ok(()) };
+        routes.record_response(&self.address, headers, has_asked);
+        let Some((responder, _)) = responder_of(headers) else { return Ok(()) };
+        if self.target_node.is_some()
+            && self.probe.is_none()
+            && headers.contains_key(FORWARDER_HEADER)
+        {
+            routes.report_forwarding(&self.address);
+        }
+        match self.expected_node.filter(|node| *node != responder) {
+            Some(node) => {
+                let text =
+                    format!("{} leads to node {responder}, not to node {node}", self.address);
+                Err(tonic::Status::unavailable(text).into())
+            }
+            None => Ok(()),
+        }
     }
 
     /// Builds the error for a call that the breaker blocks.
@@ -142,10 +229,13 @@ impl Call {
     }
 
     fn finish(&mut self, failed: bool) {
-        let Some(permit) = self.permit.take() else { return };
+        if std::mem::replace(&mut self.is_finished, true) {
+            return;
+        }
         if failed && let Some(routes) = &self.guarded.routes {
             routes.record_failure(&self.guarded.address);
         }
+        let Some(permit) = self.permit.take() else { return };
         let now = self.guarded.env.now();
         let before = self.guarded.state();
         let call_outcome = if failed { CallOutcome::Failure } else { CallOutcome::Success };
@@ -220,12 +310,13 @@ impl Service<http::Request<Body>> for GuardedChannel {
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let started = self.env.now();
-        let Ok(permit) = self.breaker.try_permit(started) else {
+        let permit = self.probe.is_none().then(|| self.breaker.try_permit(started));
+        let Ok(permit) = permit.transpose() else {
             let status = self.circuit_open_status();
             return Box::pin(async move { Err(status.into()) });
         };
         let wait = request.extensions().get().map_or(Duration::ZERO, |BrokerWait(wait)| *wait);
-        let mut call = Call { permit: Some(permit), guarded: self.clone(), started, wait };
+        let mut call = Call { permit, is_finished: false, guarded: self.clone(), started, wait };
         if let Some(authorization) = &self.authorization {
             request
                 .headers_mut()
@@ -244,8 +335,10 @@ impl Service<http::Request<Body>> for GuardedChannel {
         if let Some(node) = self.target_node {
             request.headers_mut().insert(TARGET_NODE_KEY, node.into());
         }
-        let routes = self.routes.as_ref();
-        if let Some(cluster) = routes.and_then(|routes| routes.expected_cluster(&self.address)) {
+        let expected_cluster = self.expected_cluster();
+        // Older brokers do not identify themselves to an anonymous probe.
+        let has_asked = expected_cluster.is_some() && self.probe != Some(Probe::Anonymous);
+        if let Some(cluster) = expected_cluster {
             request.headers_mut().insert(EXPECTED_CLUSTER_HEADER, cluster);
         }
         let response = self.channel.call(request);
@@ -258,22 +351,20 @@ impl Service<http::Request<Body>> for GuardedChannel {
             return Box::pin(async move { Err(ended) });
         }
         Box::pin(async move {
-            let response = response.await;
-            let proxy = response
-                .as_ref()
-                .ok()
-                .and_then(|response| from_proxy(&call.guarded.address, response));
-            let is_transport_failure =
-                |response: &http::Response<Body>| is_transport_failure(response.headers());
-            let failed = proxy.is_some() || response.as_ref().map_or(true, is_transport_failure);
+            let response = response.await.inspect_err(|_| call.finish(true))?;
+            let proxy = from_proxy(&call.guarded.address, &response).map(StdError::from);
+            if let Some(error) =
+                proxy.or_else(|| call.guarded.forwarding_failure(response.headers()))
+            {
+                call.finish(true);
+                return Err(error);
+            }
+            let failed = is_transport_failure(response.headers());
             call.finish(failed);
-            if !failed && let (Some(routes), Ok(response)) = (&call.guarded.routes, &response) {
-                routes.record_response(&call.guarded.address, response.headers());
+            if !failed {
+                call.guarded.observe(response.headers(), has_asked)?;
             }
-            match proxy {
-                Some(status) => Err(status.into()),
-                None => Ok(response?),
-            }
+            Ok(response)
         })
     }
 }

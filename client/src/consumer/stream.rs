@@ -101,7 +101,7 @@ async fn forward_responses(
 ) -> Refusal {
     let connections = &client.shared.connections;
     let timeout = connections.connect_timeout();
-    let mut slot = match connections.slot(address, Traffic::Other) {
+    let mut slot = match connections.slot(address, Traffic::Other).await {
         Ok(slot) => slot,
         Err(refusal) => return refusal,
     };

@@ -184,7 +184,7 @@ impl Admin {
                 Ok(response.map(|listings| (listings, coverage)))
             })
         };
-        (node.id, self.client.shared.connections.call_node(node, list).await)
+        (node.id, self.client.shared.connections.call_node(node, timeout, list).await)
     }
 
     /// Infers the coverage of older nodes, which do not report it, from the offsets partitions that

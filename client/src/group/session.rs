@@ -372,7 +372,7 @@ impl Session {
 
     async fn open(&mut self, address: &Arc<str>) -> Result<JoinStream, Refusal> {
         let connections = &self.client.shared.connections;
-        let slot = connections.slot(address, Traffic::Other)?;
+        let slot = connections.slot(address, Traffic::Other).await?;
         let mut service = group_service(slot.channel.clone());
         let (requests, outbound) = mpsc::unbounded_channel();
         let millis = |duration: Duration| u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);

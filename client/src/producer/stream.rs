@@ -99,7 +99,7 @@ async fn forward_responses(
 ) -> Refusal {
     let connections = &client.shared.connections;
     let timeout = connections.connect_timeout();
-    let mut slot = match connections.slot(address, Traffic::Publishing) {
+    let mut slot = match connections.slot(address, Traffic::Publishing).await {
         Ok(slot) => slot,
         Err(refusal) => return refusal,
     };

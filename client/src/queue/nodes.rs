@@ -122,7 +122,7 @@ impl Nodes {
             let (address, open) = (Arc::clone(&leader.address), self.open.clone());
             let (id, inbound) = (self.last_stream, self.inbound.clone());
             let link = Link {
-                stream: WorkStream::open(&self.client, address, open, id, inbound),
+                stream: WorkStream::open(&self.client, node_id, address, open, id, inbound),
                 node_id,
                 last_response_at: now,
                 partitions: BTreeMap::new(),

@@ -31,9 +31,10 @@ pub(super) struct WorkStream {
 }
 
 impl WorkStream {
-    /// Opens a stream to `address`, and sends its events to `inbound`, tagged with `id`.
+    /// Opens a stream to `node` at `address`, and sends its events to `inbound`, tagged with `id`.
     pub(super) fn open(
         client: &Client,
+        node: u64,
         address: Arc<str>,
         open: v1::WorkOpen,
         id: StreamId,
@@ -45,7 +46,7 @@ impl WorkStream {
             let client = client.clone();
             async move {
                 let forward = |response| _ = guard.inbound.send((id, Ok(response)));
-                let Err(lost) = exchange(&client, &address, outbound, forward).await;
+                let Err(lost) = exchange(&client, node, &address, outbound, forward).await;
                 guard.finish(lost);
             }
         });
@@ -69,12 +70,15 @@ impl Drop for WorkStream {
 /// Sends the requests and forwards the responses until the stream ends.
 async fn exchange(
     client: &Client,
+    node: u64,
     address: &Arc<str>,
     outbound: mpsc::UnboundedReceiver<v1::WorkRequest>,
     forward: impl Fn(Response),
 ) -> Result<Infallible, Refusal> {
     let connections = &client.shared.connections;
-    let slot = connections.slot(address, Traffic::Other)?;
+    let mut slot = connections.slot(address, Traffic::Other).await?;
+    // Another node would not redirect the stream, but serve its own partitions.
+    slot.channel = slot.channel.with_expected_node(node);
     let mut responses: Streaming<v1::WorkResponse> =
         connections.open(&slot, grpc::WORK, outbound).await?;
     while let Some(response) = responses.message().await.map_err(|it| Refusal::from_status(&it))? {

@@ -181,7 +181,7 @@ impl Watcher {
     }
 
     async fn open_at(&self, address: Arc<str>) -> Result<OpenWatch, Refusal> {
-        let slot = self.client.shared.connections.slot(&address, Traffic::Other)?;
+        let slot = self.client.shared.connections.slot(&address, Traffic::Other).await?;
         let request = v1::RegistryServiceWatchRequest { service: self.service.clone() };
         let response = registry_service(slot.channel.clone()).watch(request).await;
         let mut stream = response.map_err(|status| Refusal::from_status(&status))?.into_inner();

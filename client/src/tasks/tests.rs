@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use highwater_testing::{Broker, soon, until};
+use highwater_testing::{Broker, free_address, soon, until};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -17,8 +17,9 @@ use crate::worker::{Context, Worker, WorkerError};
 use crate::{Client, NewInstance, Producer, SendError};
 
 const TOPIC: &str = "orders";
-const ALL: [Task; 17] = [
+const ALL: [Task; 18] = [
     Task::Connection,
+    Task::RouteSearch,
     Task::MetadataRefresh,
     Task::Producer,
     Task::ProduceStream,
@@ -101,6 +102,18 @@ impl Case {
         soon("the ticket", ticket).await.unwrap();
         let event = soon("an event", events.next()).await.unwrap().unwrap();
         assert_eq!((event.offset, event.value_str()), (1, Some("second")));
+    }
+
+    /// The search for an unreachable node waits for the stalled broker to forward its probe.
+    async fn kill_route_search(&self) {
+        let admin = self.client.admin();
+        let mut node = admin.cluster_info().await.unwrap().nodes.remove(0);
+        (node.id, node.address) = (node.id + 1, free_address());
+        self.broker.faults().stall();
+        let (pinged, ()) = tokio::join!(admin.ping_node(&node), self.kill(Task::RouteSearch));
+        assert!(!pinged.unwrap_err().may_have_been_written());
+        self.broker.faults().clear();
+        self.send("next").await.unwrap();
     }
 
     async fn kill_metadata_refresh(&self) {
@@ -226,6 +239,7 @@ async fn dead_task_is_reported_or_replaced() {
                 soon("a call", case.client.admin().cluster_info()).await.unwrap();
                 case.send("second").await.unwrap();
             }
+            Task::RouteSearch => case.kill_route_search().await,
             Task::MetadataRefresh => case.kill_metadata_refresh().await,
             Task::Producer => case.kill_producer().await,
             Task::ProduceStream | Task::SubscribeStream => case.kill_streams(task).await,

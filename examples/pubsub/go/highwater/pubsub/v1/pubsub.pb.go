@@ -468,8 +468,8 @@ type Open struct {
 	// "2027-01-31T09:30:00Z", or a response's cursor. The default is "start" with a name, and "end"
 	// without.
 	Start string `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
-	// Selects events by type, key, headers or JSON fields, such as `type = order.placed.v1`. At most
-	// 1 KiB. An existing subscription must have the same filter.
+	// Selects events by type, key or headers, such as `type = order.placed.v1`, and without a name also
+	// by JSON fields. At most 1 KiB. An existing subscription must have the same filter.
 	Filter string `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
 	// Only with a name: deliver an event only once the earlier ones with its key are finished. An
 	// existing subscription must have the same setting.

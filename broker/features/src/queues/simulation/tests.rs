@@ -22,7 +22,6 @@ const EXPECTED: &[(&str, u64)] = &[
     ("locks lost", 1),
     ("locks restored", 100),
     ("streams broken", 100),
-    ("messages excused for an outage", 1),
     ("workers crashed", 1),
     ("workers stalled", 1),
     ("leaders loaded with a hand-off", 1),

@@ -25,9 +25,13 @@ pub(in crate::rpc) fn peer_error(address: &str, status: &Status) -> PeerError {
     }
 }
 
-/// Whether a call certainly did not arrive: there was no connection to send it on.
+/// Whether a call certainly did not arrive: there was no connection to send it on, or hyper
+/// cancelled it in its queue because the other node had sent GOAWAY.
 pub(super) fn was_not_sent(status: &Status) -> bool {
-    chain(status).any(|cause| cause.is::<tonic::ConnectError>())
+    chain(status).any(|cause| {
+        cause.is::<tonic::ConnectError>()
+            || cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_canceled)
+    })
 }
 
 /// Returns the TLS error that caused a failure, if any.

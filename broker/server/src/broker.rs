@@ -441,10 +441,12 @@ impl Broker {
 
     async fn close_unboxed(&self) {
         self.announce_stop().await;
-        // After a delay, a client that reconnects reaches another node. It must learn that its
-        // connection ends before its streams do, or it would open the next ones here.
         let is_draining = self.service.config.node_shutdown_delay_ms > 0;
         if is_draining {
+            // Clients that connect to leaders need this node for as long as it leads.
+            self.node.transfer_leaderships_early().await;
+            // After a delay, a client that reconnects reaches another node. It must learn that its
+            // connection ends before its streams do, or it would open the next ones here.
             self.disconnecting.send_replace(true);
         }
         self.service.audit().flush_before_stopping().await;

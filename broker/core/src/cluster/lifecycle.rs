@@ -666,6 +666,17 @@ impl Node {
         self.stop_after(Box::pin(std::future::ready(()))).await;
     }
 
+    /// Transfers the leaderships of a node that has announced its stop, while it still serves
+    /// everything. Gives up after half of `shutdown_ms_max`; [`Node::stop`] then continues.
+    #[doc(hidden)]
+    pub async fn transfer_leaderships_early(&self) {
+        debug_assert!(self.is_stop_announced(), "other nodes would transfer them back");
+        let timeout = Duration::from_millis(self.inner.config.shutdown_ms_max / 2);
+        if !self.is_stopping() {
+            _ = tokio::time::timeout(timeout, self.hand_over_leaderships()).await;
+        }
+    }
+
     /// Like [`Node::stop`], but keeps forwarding requests after it has transferred its
     /// leaderships, until `drained` completes. `shutdown_ms_max` limits both together.
     #[doc(hidden)]

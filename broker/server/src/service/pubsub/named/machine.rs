@@ -21,7 +21,7 @@ use highwater_proto::v1::{self, QueueReceipt, SettleAction};
 
 use self::pulls::Pulls;
 use self::settlements::{Renewal, SETTLE_TIMEOUT, Settlements};
-use super::receipts::{self, Action, ValidSettlement};
+use super::receipts::{self, Action, RecentReceipts, ValidSettlement};
 use crate::budget::Reservation;
 use crate::cluster::{NodeId, QueueId};
 use crate::service::memory_bytes;
@@ -132,6 +132,8 @@ pub(super) struct Machine {
     arrivals: VecDeque<Arrival>,
     /// When to release the events beyond `in_flight_max`, while there are any.
     release_surplus_at: Option<Duration>,
+    /// The latest receipts that the client has retried, rejected or postponed.
+    returned: RecentReceipts,
     renewal_interval: Duration,
     renew_at: Duration,
     pulls: Pulls,
@@ -149,6 +151,7 @@ impl Machine {
             sent: 0,
             arrivals: VecDeque::new(),
             release_surplus_at: None,
+            returned: RecentReceipts::default(),
             renewal_interval: RENEWAL_INTERVAL_MAX,
             renew_at: Duration::ZERO,
             pulls: Pulls::new(in_flight_max),
@@ -224,14 +227,19 @@ impl Machine {
             && self.settlements.has_capacity()
     }
 
-    /// Takes the settlements of one request. Their leaders judge the receipts, so those of an
-    /// earlier stream, and repeated ones, need no rules here.
+    /// Takes the settlements of one request. Their leaders judge the receipts, also those of an
+    /// earlier stream.
     pub(super) fn settle(&mut self, now: Duration, settlements: Vec<ValidSettlement>) {
         self.settlements.on_client_request(now);
         for ValidSettlement { text, queue_id, receipt, action } in settlements {
             let is_known = receipt.partition < self.queue.partitions
                 || self.settlements.has_route(receipt.partition);
-            if queue_id == self.queue_id && is_known {
+            // A leader would take an acknowledgement for a late one, and undo the first outcome.
+            let is_repeat = !self.locks.contains_key(&receipt) && self.returned.contains(&receipt);
+            if queue_id == self.queue_id && is_known && !is_repeat {
+                if action.kind != SettleAction::Acknowledge {
+                    self.returned.insert(receipt);
+                }
                 self.unlock(receipt);
                 self.settlements.add(now, receipt, action, Some(text));
             } else {

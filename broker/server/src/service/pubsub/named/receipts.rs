@@ -1,5 +1,6 @@
 //! The text of receipts, and the validation of the settlements that return them.
 
+use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
 use base64::Engine;
@@ -43,6 +44,31 @@ pub(super) struct ValidSettlement {
     pub(super) queue_id: QueueId,
     pub(super) receipt: QueueReceipt,
     pub(super) action: Action,
+}
+
+/// A set that forgets its oldest receipt beyond [`RECEIPTS_MAX`].
+#[derive(Debug, Default)]
+pub(super) struct RecentReceipts {
+    set: HashSet<QueueReceipt>,
+    oldest_first: VecDeque<QueueReceipt>,
+}
+
+impl RecentReceipts {
+    pub(super) fn contains(&self, receipt: &QueueReceipt) -> bool {
+        self.set.contains(receipt)
+    }
+
+    pub(super) fn insert(&mut self, receipt: QueueReceipt) {
+        if self.set.insert(receipt) {
+            self.oldest_first.push_back(receipt);
+        }
+        if self.set.len() > RECEIPTS_MAX
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            self.set.remove(&oldest);
+        }
+        debug_assert_eq!(self.set.len(), self.oldest_first.len());
+    }
 }
 
 pub(super) fn encode(queue_id: QueueId, receipt: &QueueReceipt) -> String {

@@ -247,20 +247,27 @@ impl Settlements {
         settled: v1::WorkSettled,
     ) -> Vec<(QueueReceipt, Renewal)> {
         let Some(leader) = self.leaders.get_mut(&node) else { return Vec::new() };
-        let mut is_retriable = HashMap::new();
+        // For each receipt, whether each of its failures is retriable.
+        let mut failures: HashMap<QueueReceipt, Vec<bool>> = HashMap::new();
         for v1::SettlementFailure { receipts, error } in settled.failures {
-            let retriable = error.is_some_and(|error| error.retriable);
-            is_retriable.extend(receipts.into_iter().map(|receipt| (receipt, retriable)));
+            let is_retriable = error.is_some_and(|error| error.retriable);
+            for receipt in receipts {
+                failures.entry(receipt).or_default().push(is_retriable);
+            }
         }
+        let mut take_failure = |receipt: &QueueReceipt| failures.get_mut(receipt)?.pop();
         let renewed = leader.renewals.remove(&settled.id).unwrap_or_default();
-        for pending in leader.settles.remove(&settled.id).unwrap_or_default() {
-            match is_retriable.get(&pending.receipt) {
+        let sent = leader.settles.remove(&settled.id).unwrap_or_default();
+        // If only some settlements of one receipt have failed, they are the last ones.
+        let results: Vec<_> = sent.iter().rev().map(|it| take_failure(&it.receipt)).collect();
+        for (pending, result) in sent.into_iter().zip(results.into_iter().rev()) {
+            match result {
                 None => self.finish(pending, true),
                 Some(true) => self.retry(now, pending),
                 Some(false) => self.finish(pending, false),
             }
         }
-        let result = |receipt| match is_retriable.get(&receipt) {
+        let result = |receipt| match take_failure(&receipt) {
             None => (receipt, Renewal::Confirmed),
             Some(true) => (receipt, Renewal::Unconfirmed),
             Some(false) => (receipt, Renewal::Lost),

@@ -421,6 +421,34 @@ fn broken_stream_keeps_the_locks_of_its_client_and_applies_its_settlements() {
 }
 
 #[test]
+fn first_outcome_of_a_receipt_holds() {
+    use SettleAction::{Acknowledge, Reject, Retry};
+    for (first, second) in [(Reject, Acknowledge), (Retry, Acknowledge), (Acknowledge, Reject)] {
+        let mut world = World::new(1, 10);
+        world.publish(0, 1);
+        world.run_until("the event arrives", |world| world.held.len() == 1);
+        let text = world.held.pop_first().unwrap();
+        let (queue_id, receipt) = receipts::decode(&text).unwrap();
+        let settlement = |kind| ValidSettlement {
+            text: text.clone(),
+            queue_id,
+            receipt,
+            action: Action::new(kind, 0),
+        };
+        world.machine.settle(world.now, vec![settlement(first), settlement(second)]);
+        // The model's leaders accept no late acknowledgement, but real ones do.
+        let is_refused_here = world.machine.settlements.reports.lost.contains(&text);
+        assert_eq!(is_refused_here, second == Acknowledge);
+        for _ in 0..10 {
+            world.step(false);
+        }
+        let reports = &world.machine.settlements.reports;
+        assert_eq!((reports.settled.len(), reports.lost.len()), (1, 1), "{first:?}, {second:?}");
+        assert_eq!(world.events[0].is_finished, first == Acknowledge);
+    }
+}
+
+#[test]
 fn large_events_are_spread_over_responses() {
     let mut world = World::new(0, 10);
     world.run(5 * STEP);

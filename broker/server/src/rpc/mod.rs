@@ -112,6 +112,9 @@ struct Http2Limits {
     streams_max: u32,
     stream_window_bytes: u32,
     connection_window_bytes: u32,
+    /// With more streams that were reset before they were accepted, the connection is closed as a
+    /// rapid reset attack (CVE-2023-44487). `None` selects h2's default.
+    pending_resets_max: Option<usize>,
 }
 
 impl Http2Limits {
@@ -120,6 +123,7 @@ impl Http2Limits {
         streams_max: 200,
         stream_window_bytes: WINDOW_BYTES_MIN,
         connection_window_bytes: WINDOW_BYTES_MIN,
+        pending_resets_max: None,
     };
 
     /// Scales the windows to `memory_bytes`. `None` selects the largest.
@@ -130,7 +134,16 @@ impl Http2Limits {
             streams_max,
             stream_window_bytes: part.min(STREAM_WINDOW_BYTES),
             connection_window_bytes: part.min(CONNECTION_WINDOW_BYTES),
+            pending_resets_max: None,
         }
+    }
+
+    /// The limits for other nodes. They get the largest windows, because they are few and their
+    /// messages are read promptly. One connection carries the calls of many clients, all of which
+    /// may disconnect at once.
+    fn for_nodes(streams_max: u32) -> Self {
+        let streams_max = streams_max.max(2 * peers::LINKS_PER_CONNECTION_MAX);
+        Self { pending_resets_max: Some(streams_max as usize), ..Self::new(streams_max, None) }
     }
 }
 
@@ -274,9 +287,7 @@ impl Servers {
         peers::GrpcWorkLinks::new(&self).register_methods(&mut calls);
         let handlers = self.node_handlers(calls.into_handler(Routes::default()), in_flight);
         let sockets = accept_nodes(socket, self.limits(), self.tls.nodes, HTTP2);
-        // Use the largest windows: there are few nodes, and their messages are read promptly.
-        let streams_max = self.service.config.limits.streams_per_connection;
-        let limits = Http2Limits::new(streams_max.max(2 * peers::LINKS_PER_CONNECTION_MAX), None);
+        let limits = Http2Limits::for_nodes(self.service.config.limits.streams_per_connection);
         serve(sockets, handlers, limits, self.service.tasks.clone(), self.closing).await;
     }
 }

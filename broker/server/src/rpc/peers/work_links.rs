@@ -240,7 +240,7 @@ fn while_alive(
         let request = loop {
             match tokio::time::timeout(SENDER_SILENCE_MAX, requests.next()).await {
                 Ok(request) => break request?,
-                Err(_) if node.is_alive(sender) => {}
+                Err(_) if node.was_alive_within(sender, SENDER_SILENCE_MAX) => {}
                 Err(_) => {
                     break Err(Status::unavailable(format!("node {sender} seems to be down")));
                 }

@@ -46,7 +46,10 @@ pub enum BrokerError {
         partitions: u32,
     },
     /// The topic was deleted and created again since the client learned its id.
-    #[error("topic '{topic}' was deleted and created again: its id is {found}, not {expected}")]
+    #[error(
+        "topic '{topic}' has the id {found}, not {expected}: it was deleted and created again, or \
+         that id is another topic's"
+    )]
     TopicIdMismatch {
         /// The topic.
         topic: String,

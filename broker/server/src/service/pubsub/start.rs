@@ -9,6 +9,8 @@ use crate::service::{Cursor, StartPosition};
 
 /// The longest text that an error repeats. A cursor can have many kilobytes.
 const QUOTED_CHARS_MAX: usize = 64;
+/// How far a time may be ahead of the cluster's clock.
+const CLOCK_SKEW_MS_MAX: i64 = 5 * 60 * 1000;
 
 /// Parses `start`, `end`, a time with or without HTTP's `@`, or a cursor. Empty text is `None`.
 pub(super) fn parse_start(
@@ -30,6 +32,11 @@ pub(super) fn parse_start(
             return Err(invalid("start", "must be start, end, a time or a cursor"));
         }
         _ => match timestamp::parse(text.strip_prefix('@').unwrap_or(text), now_ms) {
+            // It would mean the end, so a mistyped year would skip every stored event.
+            Ok(time_ms) if time_ms > now_ms.saturating_add(CLOCK_SKEW_MS_MAX) => {
+                let why = format!("{} is in the future; use end", timestamp::rfc3339(time_ms));
+                return Err(invalid("start", why));
+            }
             Ok(time_ms) => At::TimestampMs(time_ms),
             Err(error) => {
                 let why = format!("must be start, end, a cursor or a time: {error}");
@@ -60,7 +67,9 @@ mod tests {
         for text in [cursor.to_text(), cursor.to_compact_text()] {
             assert_eq!(parse(&text), Ok(Some(StartPosition::Cursor(cursor.clone()))));
         }
-        for text in ["17", "latest", "1.5", "c1_", ID, &format!("{ID}.17e"), &"x".repeat(100)] {
+        for text in
+            ["17", "2099-01-01", "latest", "1.5", "c1_", ID, &format!("{ID}.17e"), &"x".repeat(100)]
+        {
             assert_eq!(parse(text), Err("INVALID_ARGUMENT"), "{text}");
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::GRACE_PERIOD;
 use super::messages::{Disconnect, Worker};
-use super::queue::{Durability, Queue};
+use super::queue::{Cause, Durability, Orphan, Queue};
 use super::settle::Failure;
 
 /// Streams that break within this time of each other have a common cause. It is shorter than the
@@ -17,25 +17,6 @@ const OUTAGE_WINDOW: Duration = Duration::from_secs(1);
 /// The deliveries that a message has left after an outage, whatever its queue's limit: one with
 /// other messages, and one alone in case that loses its worker.
 const DELIVERIES_AFTER_OUTAGE: u32 = 2;
-
-/// The state of a lock whose worker has no stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Orphan {
-    /// The running time at which the lock ends, unless the worker extends it.
-    pub(super) until: Duration,
-    pub(super) cause: Cause,
-}
-
-/// Why a worker has no stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
-    /// Its stream broke, perhaps because a message crashed it.
-    Break,
-    /// Its stream broke together with another worker's.
-    Outage,
-    /// Its stream led to the previous leader.
-    HandOff,
-}
 
 impl Queue {
     pub(in crate::queues) fn disconnect(&mut self, worker: &Worker, how: Disconnect) {

@@ -10,9 +10,8 @@ use std::time::Duration;
 use highwater_proto::internal::{HandedOffLocks, HandedOffWorker, QueueHandOff};
 use prost::Message as _;
 
-use super::disconnect::Cause;
 use super::messages::{Worker, WorkerKind};
-use super::queue::{Durability, Lock, Queue};
+use super::queue::{Cause, Durability, Lock, Queue};
 use super::stamp::Stamp;
 use super::{LOCK_RELIANCE, Machine};
 use crate::cluster::QueueId;

@@ -15,7 +15,6 @@ use highwater_proto::internal::{
 
 use super::changes::Changes;
 use super::dead_letters::DeadLetters;
-use super::disconnect::Orphan;
 use super::keys::Keys;
 use super::messages::Worker;
 use super::reservation::Reservation;
@@ -54,6 +53,25 @@ pub(super) struct Lock {
     /// Set while its worker has no stream to this leader.
     pub(super) orphan: Option<Orphan>,
     pub(super) durability: Durability,
+}
+
+/// The state of a lock whose worker has no stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Orphan {
+    /// The running time at which the lock ends, unless the worker extends it.
+    pub(super) until: Duration,
+    pub(super) cause: Cause,
+}
+
+/// Why a worker has no stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// Its stream broke, perhaps because a message crashed it.
+    Break,
+    /// Its stream broke together with another worker's.
+    Outage,
+    /// Its stream led to the previous leader.
+    HandOff,
 }
 
 /// Messages that are not delivered because a worker that the leader does not know may hold them.

@@ -6,9 +6,8 @@ use std::time::Duration;
 use highwater_proto::internal::{FailedMessage, FailedMessageState};
 
 use super::LOCK_RELIANCE;
-use super::disconnect::Cause;
 use super::messages::{Action, Outcome, Receipt, Settlement, Worker, WorkerKind, shortened};
-use super::queue::{Durability, Queue};
+use super::queue::{Cause, Durability, Queue};
 use super::stamp::Stamp;
 use super::suspects::LOST_WORKERS_MAX;
 use crate::backoff::Backoff;

@@ -107,8 +107,8 @@ pub struct Open {
     /// without.
     #[prost(string, tag = "3")]
     pub start: ::prost::alloc::string::String,
-    /// Selects events by type, key, headers or JSON fields, such as `type = order.placed.v1`. At most
-    /// 1 KiB. An existing subscription must have the same filter.
+    /// Selects events by type, key or headers, such as `type = order.placed.v1`, and without a name also
+    /// by JSON fields. At most 1 KiB. An existing subscription must have the same filter.
     #[prost(string, tag = "4")]
     pub filter: ::prost::alloc::string::String,
     /// Only with a name: deliver an event only once the earlier ones with its key are finished. An

@@ -1,4 +1,4 @@
-//! Starts and stops a node and its background tasks. `start` never waits for other nodes.
+//! Starts a node and its background tasks. `start` never waits for other nodes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::BoxFuture;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{
     ConfirmFoundingRequest, Founding, FoundingMember, ListenerAddress, MetadataCommand,
@@ -42,7 +41,6 @@ use super::view::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::view::metadata_client::MetadataClient;
 use super::view::shared_view::SharedView;
 use super::{METADATA_GROUP, NodeId};
-use crate::env::spawn_thread;
 use crate::error::BrokerError;
 use crate::replica::engine::workers_for;
 use crate::replica::{
@@ -58,8 +56,6 @@ const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(200);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent `NodeStarted` requests.
 const CONCURRENT_REQUESTS_MAX: usize = 16;
-/// Interval between checks that leadership has been transferred during shutdown.
-const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 struct PeerStreamSender {
     streams: Arc<dyn PeerStreams>,
@@ -658,93 +654,6 @@ impl Node {
                 true
             }
         });
-    }
-
-    /// Stops gracefully: reports not ready, transfers leadership, drains appends, syncs, and stops
-    /// the threads.
-    pub async fn stop(&self) {
-        self.stop_after(Box::pin(std::future::ready(()))).await;
-    }
-
-    /// Transfers the leaderships of a node that has announced its stop, while it still serves
-    /// everything. Gives up after half of `shutdown_ms_max`; [`Node::stop`] then continues.
-    #[doc(hidden)]
-    pub async fn transfer_leaderships_early(&self) {
-        debug_assert!(self.is_stop_announced(), "other nodes would transfer them back");
-        let timeout = Duration::from_millis(self.inner.config.shutdown_ms_max / 2);
-        if !self.is_stopping() {
-            _ = tokio::time::timeout(timeout, self.hand_over_leaderships()).await;
-        }
-    }
-
-    /// Like [`Node::stop`], but keeps forwarding requests after it has transferred its
-    /// leaderships, until `drained` completes. `shutdown_ms_max` limits both together.
-    #[doc(hidden)]
-    pub async fn stop_after(&self, drained: BoxFuture<'_, ()>) {
-        self.announce_stop();
-        if self.inner.stopping.send_replace(true) {
-            return;
-        }
-        let hand_over = async {
-            self.hand_over_leaderships().await;
-            drained.await;
-            // The node may have won an election meanwhile.
-            self.hand_over_leaderships().await;
-        };
-        let shutdown_timeout = Duration::from_millis(self.inner.config.shutdown_ms_max);
-        if tokio::time::timeout(shutdown_timeout, hand_over).await.is_err() {
-            tracing::warn!(
-                "stopping before all leaderships were transferred and all requests had finished \
-                 (node.shutdown_ms_max); the other nodes may hold elections"
-            );
-        }
-        self.inner.cancel.cancel();
-        self.inner.deps.streams.close();
-        let engine = self.engine().clone();
-        if self.inner.deps.tasks.run_blocking(move || engine.stop()).await.is_err() {
-            tracing::error!("the engine did not stop cleanly");
-        }
-        self.inner.membership.unlock();
-    }
-
-    /// Stops the node's threads and unlocks its directory without transferring leadership. Blocks.
-    pub fn abandon(&self) {
-        self.inner.cancel.cancel();
-        self.inner.deps.streams.close();
-        self.engine().stop();
-        self.inner.membership.unlock();
-    }
-
-    /// Like [`Node::abandon`], but does not wait. Does nothing if the node has stopped, or after a
-    /// fatal fault, because stopping the threads writes to the disk.
-    #[doc(hidden)]
-    pub fn abandon_in_background(&self) {
-        if self.inner.cancel.is_cancelled() || self.inner.fault.borrow().is_some() {
-            return;
-        }
-        let node = self.clone();
-        if let Err(error) = spawn_thread("abandon", move || node.abandon()) {
-            tracing::error!(%error, "cannot stop the threads of a dropped broker");
-        }
-    }
-
-    /// Transfers leadership of every group that has a replica on another node.
-    async fn hand_over_leaderships(&self) {
-        loop {
-            let mut remaining = 0;
-            for (_, replica) in self.engine().all() {
-                let has_remote_replica = replica.has_peers() && self.shared_view().nodes.len() > 1;
-                if replica.is_leader() && has_remote_replica {
-                    remaining += 1;
-                    // An error means that no follower can take over yet. Retry until the deadline.
-                    let _ = replica.transfer_leadership(0).await;
-                }
-            }
-            if remaining == 0 {
-                return;
-            }
-            tokio::time::sleep(STOP_POLL_INTERVAL).await;
-        }
     }
 }
 

@@ -28,6 +28,7 @@ pub mod released;
 mod remote_reads;
 mod saved_message;
 mod settings;
+mod shutdown;
 mod startup_sync;
 #[cfg(feature = "test-util")]
 mod test_access;

@@ -90,12 +90,13 @@ impl MirrorService {
                     ..SourceInventory::default()
                 }
             }
-            InventoryPart::Schedules => self.count_schedules(principal).await,
+            InventoryPart::Schedules => self.count_schedules(principal).await?,
         }))
     }
 
-    /// Counts only the next page of schedules, because a mirror asks in every round.
-    async fn count_schedules(&self, principal: &Principal) -> SourceInventory {
+    /// Counts only the next page of schedules, because a mirror asks in every round. After an error,
+    /// the mirror keeps its last counts, which a failover then reports.
+    async fn count_schedules(&self, principal: &Principal) -> Result<SourceInventory, BrokerError> {
         let filter = v1::ScheduleServiceListRequest { limit: PAGE_MAX, ..Default::default() };
         let request = v1::ListSchedulesRequest { filter: Some(filter), ..Default::default() };
         let is_counted = |schedule: &v1::Schedule| {
@@ -103,17 +104,16 @@ impl MirrorService {
                 && self.authorizer.may_see(principal, Resource::Topic(&schedule.topic))
         };
         let deadline = self.schedules.deadline(Some(NODE_WAIT_MAX));
-        let page = self.schedules.list(request, is_counted, deadline).await.ok();
+        let page = self.schedules.list(request, is_counted, deadline).await;
+        let page = page.map_err(|error| BrokerError::NotReady { why: error.to_string() })?;
         let mut inventory = SourceInventory {
-            has_more_schedules: page.as_ref().is_none_or(|page| !page.next_page_token.is_empty()),
+            has_more_schedules: !page.next_page_token.is_empty(),
             ..SourceInventory::default()
         };
-        for schedule in
-            page.into_iter().flat_map(|page| page.schedules).filter_map(|it| it.schedule)
-        {
+        for schedule in page.schedules.into_iter().filter_map(|it| it.schedule) {
             *inventory.pending_schedules.entry(schedule.topic).or_default() += 1;
         }
-        inventory
+        Ok(inventory)
     }
 
     fn may_see_position(&self, principal: &Principal, queue: &QueueView) -> bool {

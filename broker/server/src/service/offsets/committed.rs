@@ -110,7 +110,12 @@ impl OffsetService {
         let forward = |address: String| async move {
             self.calls.forward_reset_offsets(&address, request.clone()).await
         };
-        let reset = Forwarding::repeatable(&self.node, timeout).run(local, forward).await?;
+        let forwarding = match request.dry_run {
+            true => Forwarding::repeatable(&self.node, timeout),
+            // A repeated reset to the end would also skip the events that have arrived meanwhile.
+            false => Forwarding::at_most_once(&self.node),
+        };
+        let reset = forwarding.run(local, forward).await?;
         if !request.dry_run {
             self.statistics_cache.invalidate(&*self.clock);
         }

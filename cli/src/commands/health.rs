@@ -83,19 +83,27 @@ impl Attempt {
 
 /// Prints the cluster's health. With `wait`, first runs [`wait_until_check_passes`].
 pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Result<(), Failure> {
-    let (health, attention) = match wait {
-        true => (wait_for_health(session).await?, risks(session).await),
+    let (health, attention, has_failed_check) = match wait {
+        true => (wait_for_health(session).await?, risks(session).await, false),
         false => {
             let admin = session.connect().await?.admin();
             let attention =
                 session.with_timeout("checking what needs attention", admin.attention());
             let (health, attention) = tokio::join!(current_health(session, &admin), attention);
-            (health?, attention.inspect_err(warn_unless_unsupported).ok())
+            let health = health?;
+            let failure =
+                attention.as_ref().err().filter(|it| !it.has_reason(reason::UNIMPLEMENTED));
+            if let Some(failure) = failure {
+                output::notice(&format!("warning: {}", failure.message()));
+            }
+            let has_failed_check = failure.is_some();
+            (health, attention.ok(), has_failed_check)
         }
     };
     let report = ReportView { health, attention: attention.clone().filter(|_| !wait) };
     output::show(session.format(out), &report, |ReportView { health, .. }| {
-        let mut text = format!("{}\n", escape::line(&headline(health, attention.as_ref())));
+        let headline = headline(health, attention.as_ref(), has_failed_check);
+        let mut text = format!("{}\n", escape::line(&headline));
         if !health.healthy {
             text += &lines(&health.problems);
         }
@@ -114,7 +122,7 @@ pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Re
     if report.health.healthy { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
 }
 
-fn headline(health: &HealthView, attention: Option<&Attention>) -> String {
+fn headline(health: &HealthView, attention: Option<&Attention>, has_failed_check: bool) -> String {
     let verdict = match (health.healthy, health.problems.is_empty()) {
         (true, _) => "healthy".to_owned(),
         (false, true) => "changes are still in progress".to_owned(),
@@ -128,11 +136,12 @@ fn headline(health: &HealthView, attention: Option<&Attention>) -> String {
             count => format!("unhealthy: {count} partitions are down"),
         },
     };
-    let Some(Attention { events_at_risk, findings, .. }) = attention else { return verdict };
-    match events_at_risk {
+    let is_incomplete = has_failed_check
+        || attention.is_some_and(|it| it.findings.iter().any(|it| it.kind == "unchecked"));
+    match attention.and_then(|it| it.events_at_risk.as_ref()) {
         Some(why) if health.healthy => format!("{verdict}, but events are at risk: {why}"),
         Some(why) => format!("{verdict}; events are at risk: {why}"),
-        None if health.healthy && findings.iter().any(|it| it.kind == "unchecked") => {
+        None if health.healthy && is_incomplete => {
             format!("{verdict}, but not everything could be checked")
         }
         None => verdict,
@@ -146,12 +155,6 @@ async fn risks(session: &Session) -> Option<Attention> {
     attention.findings.retain(|finding| is_risk(&finding.kind));
     attention.omitted = 0;
     Some(attention)
-}
-
-fn warn_unless_unsupported(failure: &Failure) {
-    if !failure.has_reason(reason::UNIMPLEMENTED) {
-        output::notice(&format!("warning: {}", failure.message()));
-    }
 }
 
 fn attention_lines(attention: &Attention) -> Vec<String> {

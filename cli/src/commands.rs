@@ -36,7 +36,8 @@ use std::sync::Once;
 use std::time::Duration;
 
 use highwater_client::{
-    Admin, AdminError, Client, ClientBuilder, ConnectError, RetryPolicy, SERVERS_VARIABLE, reason,
+    Admin, AdminError, Client, ClientBuilder, ConnectError, RetryPolicy, RoutingNotice,
+    SERVERS_VARIABLE, reason,
 };
 use serde::Serialize;
 
@@ -54,10 +55,15 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// would send commands to the wrong cluster.
 const MISSPELLED_VARIABLE: &str = "HIGHWATER_SERVER";
 
-/// Prints the first message, since a command may use several clients.
-fn note_forwarding(message: &str) {
-    static NOTED: Once = Once::new();
-    NOTED.call_once(|| output::notice(&format!("note: {message}")));
+/// Prints the first notice of each kind, since a command may use several clients.
+fn print_routing_notice(notice: &RoutingNotice) {
+    static FORWARDING: Once = Once::new();
+    static OTHER: Once = Once::new();
+    let (printed, label) = match notice {
+        RoutingNotice::Forwarding { .. } => (&FORWARDING, "note"),
+        _ => (&OTHER, "warning"),
+    };
+    printed.call_once(|| output::notice(&format!("{label}: {notice}")));
 }
 
 /// The connection settings and global options of one invocation.
@@ -122,7 +128,7 @@ impl Session {
 
     fn builder(&self) -> Result<ClientBuilder, Failure> {
         let builder =
-            self.profile.builder()?.client_id("broker-cli").on_forwarding(note_forwarding);
+            self.profile.builder()?.client_id("broker-cli").on_routing_notice(print_routing_notice);
         Ok(builder.connect_timeout(self.timeout).request_timeout(self.timeout))
     }
 

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::breaker::BreakerPolicy;
+use crate::connections::RoutingNotice;
 use crate::credentials::{AuthHeader, Credentials};
 use crate::env::Env;
 use crate::error::ConnectError;
@@ -68,7 +69,7 @@ pub(crate) struct ClientConfig {
     pub(crate) tls: Option<ClientTlsConfig>,
     /// The credentials sent with every call.
     pub(crate) authorization: Option<AuthHeader>,
-    pub(crate) on_forwarding: Option<fn(&str)>,
+    pub(crate) on_routing_notice: Option<fn(&RoutingNotice)>,
 }
 
 /// Builds a [`Client`](crate::Client).
@@ -107,7 +108,7 @@ impl Default for ClientBuilder {
             registers_schemas: true,
             tls: None,
             authorization: None,
-            on_forwarding: None,
+            on_routing_notice: None,
         };
         let servers = format!("127.0.0.1:{DEFAULT_PORT}");
         Self { servers, tls: TlsFiles::default(), credentials: None, config }
@@ -234,11 +235,10 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets a function that is called once, when a node first forwards a call because the client
-    /// cannot connect to its target directly. It receives the message that the client also logs,
-    /// and must not block.
-    pub fn on_forwarding(mut self, report: fn(&str)) -> Self {
-        self.config.on_forwarding = Some(report);
+    /// Sets a function that receives each [`RoutingNotice`], which the client also logs. It must not
+    /// block.
+    pub fn on_routing_notice(mut self, report: fn(&RoutingNotice)) -> Self {
+        self.config.on_routing_notice = Some(report);
         self
     }
 

@@ -10,6 +10,7 @@
 
 mod admin_socket;
 mod guarded;
+mod notice;
 mod routes;
 mod search;
 
@@ -41,6 +42,7 @@ use crate::error::{Refusal, reason};
 use crate::types::NodeDescription;
 use admin_socket::AdminSocket;
 pub(crate) use guarded::{BrokerWait, GuardedChannel};
+pub use notice::RoutingNotice;
 pub(crate) use routes::{Routes, parse_forwarded};
 use search::Search;
 
@@ -154,7 +156,7 @@ impl Connections {
             tls: config.tls.clone(),
             authorization: config.authorization.clone(),
             socket: AdminSocket::from_config(config),
-            routes: Arc::new(Routes::new(&config.bootstrap, config.on_forwarding)),
+            routes: Arc::new(Routes::new(&config.bootstrap, config.on_routing_notice)),
             env,
             policy: config.breaker,
             table: Mutex::default(),
@@ -414,7 +416,7 @@ mod tests {
             tls,
             authorization: None,
             registers_schemas: true,
-            on_forwarding: None,
+            on_routing_notice: None,
         }
     }
 

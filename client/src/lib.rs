@@ -136,7 +136,7 @@ pub use backup::{BackupVisibility, PartitionCut, RestoreSize};
 pub use breaker::{BreakerPolicy, BreakerState};
 pub use client::Client;
 pub use config::{ClientBuilder, DEFAULT_PORT, RetryPolicy, SERVERS_VARIABLE};
-pub use connections::ConnectionState;
+pub use connections::{ConnectionState, RoutingNotice};
 pub use consumer::{ConsumerBuilder, EventBatch, Events};
 pub use epochs::EpochEnd;
 pub use error::{

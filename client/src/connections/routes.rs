@@ -21,6 +21,8 @@ use highwater_proto::v1;
 use parking_lot::Mutex;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 
+use super::RoutingNotice;
+
 /// What is known about the nodes at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Target {
@@ -69,7 +71,7 @@ pub(super) enum Preparation {
 #[derive(Debug)]
 pub(crate) struct Routes {
     state: Mutex<State>,
-    on_forwarding: Option<fn(&str)>,
+    on_routing_notice: Option<fn(&RoutingNotice)>,
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +84,7 @@ struct State {
     /// Whether another address has been chosen instead of a node's advertised address.
     has_rerouted: bool,
     has_reported_forwarding: bool,
+    has_reported_other_cluster: bool,
     /// For each address whose last call failed, the value of `failure_count` at that time.
     failures: HashMap<Arc<str>, u64>,
     failure_count: u64,
@@ -99,14 +102,14 @@ pub(super) fn responder_of(headers: &HeaderMap) -> Option<(u64, &str)> {
 }
 
 impl Routes {
-    pub(crate) fn new(bootstrap: &[String], on_forwarding: Option<fn(&str)>) -> Self {
+    pub(crate) fn new(bootstrap: &[String], on_routing_notice: Option<fn(&RoutingNotice)>) -> Self {
         let known = bootstrap.iter().map(|address| KnownAddress {
             address: address.as_str().into(),
             target: Target::Unknown,
             is_bootstrap: true,
         });
         let state = State { known: known.collect(), ..State::default() };
-        Self { state: Mutex::new(state), on_forwarding }
+        Self { state: Mutex::new(state), on_routing_notice }
     }
 
     /// Replaces the list of the cluster's nodes.
@@ -289,12 +292,14 @@ impl Routes {
             return;
         }
         drop(state);
-        let message = format!(
-            "cannot connect directly to node {node} at {advertised}; calls are forwarded through {entry}"
-        );
-        tracing::warn!("{message}");
-        if let Some(report) = self.on_forwarding {
-            report(&message);
+        let (advertised, entry) = (advertised.to_string(), entry.to_owned());
+        self.report(&RoutingNotice::Forwarding { node, advertised, entry });
+    }
+
+    fn report(&self, notice: &RoutingNotice) {
+        tracing::warn!("{notice}");
+        if let Some(report) = self.on_routing_notice {
+            report(notice);
         }
     }
 
@@ -325,9 +330,20 @@ impl Routes {
             }
             return;
         };
+        let mut notice = None;
         if !cluster.is_empty() && state.cluster.as_ref().is_none_or(|known| known != cluster) {
             if !is_bootstrap {
                 return;
+            }
+            if let Some(previous) = state.cluster.as_ref().and_then(|it| it.to_str().ok())
+                && !state.has_reported_other_cluster
+            {
+                notice = Some(RoutingNotice::OtherCluster {
+                    address: address.to_string(),
+                    previous: previous.to_owned(),
+                    current: cluster.to_owned(),
+                });
+                state.has_reported_other_cluster = true;
             }
             // A new cluster assigns its node IDs afresh.
             state.cluster = HeaderValue::from_str(cluster).ok();
@@ -349,6 +365,10 @@ impl Routes {
             && let Some(route) = state.nodes.get_mut(&node)
         {
             route.is_forwarded = false;
+        }
+        drop(state);
+        if let Some(notice) = notice {
+            self.report(&notice);
         }
     }
 }
@@ -510,6 +530,18 @@ mod tests {
         }
         respond(&routes, "a:1", "1@c");
         assert_eq!(&*routes.address(1, "n1:1"), "a:1");
+    }
+
+    #[test]
+    fn another_cluster_at_a_bootstrap_address_is_reported_once() {
+        static NOTICES: Mutex<Vec<String>> = Mutex::new(Vec::new());
+        let routes =
+            Routes::new(&["a:1".to_owned()], Some(|it| NOTICES.lock().push(it.to_string())));
+        for responder in ["1@c", "2@c", "1@d", "1@c"] {
+            respond(&routes, "a:1", responder);
+        }
+        let expected = "a:1 leads to cluster d, but earlier calls went to cluster c";
+        assert_eq!(*NOTICES.lock(), [expected]);
     }
 
     #[test]

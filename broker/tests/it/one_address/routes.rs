@@ -74,7 +74,7 @@ async fn events_keep_their_order_from_one_entry_to_the_next_and_back_to_a_direct
     let builder = Client::builder()
         .servers(format!("{},{}", tunnels[0].address, tunnels[1].address))
         .metadata_age_max(Duration::from_millis(200))
-        .on_forwarding(|_| _ = NOTES.fetch_add(1, Ordering::Relaxed));
+        .on_routing_notice(|_| _ = NOTES.fetch_add(1, Ordering::Relaxed));
     let client = builder.connect().await.unwrap();
     let admin = client.admin();
     let last = admin.cluster_info().await.unwrap().nodes.remove(2);

@@ -34,8 +34,8 @@ full_tier=(
 lanes=('+build samples libraries objectstorage storeddata console http packages archive compose')
 # These lanes run at the lowest priority, so none of their steps may have a deadline.
 idle_lanes=(
-    '+tools scripts typescript deny advisories patch clippy doc'
-    '+tools cross +build instructions tutorialbuild asan'
+    '+tools clippy doc'
+    '+tools scripts typescript deny advisories patch cross +build instructions tutorialbuild asan'
 )
 
 # With CI_BASE, a step listed here runs only if a changed path starts with one of its prefixes, or
@@ -214,12 +214,11 @@ step_portable() {
     RUST_TEST_THREADS=$test_threads scripts/platforms/portable-tests "$@"
 }
 
-# A type check for macOS and ARM Linux. Only the two crates that call libc differ between
-# processors, so the default tier checks those for ARM Linux.
+# A type check for macOS and ARM Linux. The default tier checks the two crates that call libc. A lint
+# keeps system-specific code out of the others, so checking them would repeat Clippy's build.
 step_cross() {
-    scripts/platforms/cross-check macos
     [ "$tier" != default ] || set -- --package=highwater-{platform,storage}
-    scripts/platforms/cross-check "$@" arm-linux
+    scripts/platforms/cross-check "$@"
 }
 
 # Runs the tests marked #[ignore = "needs NEED"] for each NEED given, and fails unless all of them ran.

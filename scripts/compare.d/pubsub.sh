@@ -21,7 +21,7 @@ build_pubsub_driver() {
 }
 
 compare_pubsub() {
-    local sides=go,rust,nats install='' seconds=30 options=() name driver=${CARGO_TARGET_DIR:-$root/target}/compare/pubsub
+    local sides=go,rust,nats,nats-window install='' seconds=30 options=() name driver=${CARGO_TARGET_DIR:-$root/target}/compare/pubsub
     bin=''
     while [ $# -gt 0 ]; do
         case $1 in
@@ -33,7 +33,7 @@ compare_pubsub() {
         *) options+=("$1"); shift ;;
         esac
     done
-    [[ $sides, =~ ^((go|go-idempotent|rust|nats),)+$ ]] || die "invalid --sides '$sides'; see --help"
+    [[ $sides, =~ ^((go|go-idempotent|rust|nats|nats-window),)+$ ]] || die "invalid --sides '$sides'; see --help"
     [[ $seconds =~ ^[1-9][0-9]*$ ]] || die "--seconds needs a positive number, not '$seconds'"
 
     need_space "${TMPDIR:-/tmp}" $((seconds * pubsub_mib_per_second)) "set TMPDIR to a folder with more room, or lower --seconds"
@@ -43,7 +43,7 @@ compare_pubsub() {
     all_nodes=(1 2 3) nodes=(1 2 3)
     make_work_folder compare
     at_exit+=(stop_started remove_pubsub_data)
-    if is_wanted nats; then
+    if is_wanted nats || is_wanted nats-window; then
         need_nats
         start_nats nats 3 2m
     fi

@@ -68,12 +68,13 @@ func run(clusters map[string]cluster) error {
 			return fmt.Errorf("unknown measurement '%s' in --only", name)
 		}
 	}
-	nodes, nats := highwater{clusters["highwater"]}, jetStream{clusters["nats"]}
+	nodes, nats := highwater{clusters["highwater"]}, clusters["nats"]
 	known := map[string]side{
 		"go":            {"Go stubs", nodes.cluster, nodes.stubs(false)},
 		"go-idempotent": {"Go stubs, idempotency keys", nodes.cluster, nodes.stubs(true)},
 		"rust":          {"Rust client", nodes.cluster, nodes.rustClient},
-		"nats":          {"NATS JetStream", nats.cluster, nats.run},
+		"nats":          {"NATS JetStream", nats, jetStream{nats, false}.run},
+		"nats-window":   {"NATS JetStream, equal window", nats, jetStream{nats, true}.run},
 	}
 	var sides, ownSides []side
 	for name := range strings.SplitSeq(*sideNames, ",") {
@@ -82,7 +83,7 @@ func run(clusters map[string]cluster) error {
 			return fmt.Errorf("unknown side '%s' in --sides", name)
 		}
 		sides = append(sides, side)
-		if name != "nats" {
+		if !strings.HasPrefix(name, "nats") {
 			ownSides = append(ownSides, side)
 		}
 	}

@@ -18,6 +18,8 @@ const (
 // jetStream is a cluster of NATS servers, which are named n0, n1 and so on.
 type jetStream struct {
 	cluster
+	// Whether the workers may hold as many messages as those of the other sides.
+	hasEqualWindow bool
 }
 
 func connectNATS(address string) (jetstream.JetStream, error) {
@@ -29,8 +31,7 @@ func connectNATS(address string) (jetstream.JetStream, error) {
 	return jetstream.New(connection, jetstream.WithPublishAsyncMaxPending(2*publishers*batchEvents))
 }
 
-// run uses a stream and a durable pull consumer with the default settings, except for the replicas
-// and for a limit of unacknowledged messages that equals the other sides'.
+// run uses a replicated stream and a durable pull consumer, which otherwise have the default settings.
 func (j jetStream) run(name string, load load) (result, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -50,11 +51,13 @@ func (j jetStream) run(name string, load load) (result, error) {
 	if created != nil {
 		return result{}, errors.Join(created, err)
 	}
-	consumer, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{
-		Durable:       consumerName,
-		AckPolicy:     jetstream.AckExplicitPolicy,
-		MaxAckPending: load.workers * inFlightMax,
-	})
+	config := jetstream.ConsumerConfig{Durable: consumerName, AckPolicy: jetstream.AckExplicitPolicy}
+	var pulls []jetstream.PullConsumeOpt
+	if j.hasEqualWindow {
+		config.MaxAckPending = load.workers * inFlightMax
+		pulls = append(pulls, jetstream.PullMaxMessages(inFlightMax))
+	}
+	consumer, err := stream.CreateConsumer(ctx, config)
 	if err != nil {
 		return result{}, err
 	}
@@ -69,7 +72,7 @@ func (j jetStream) run(name string, load load) (result, error) {
 		return result{}, err
 	}
 	defer client.Conn().Close()
-	measured, err := measure(natsQueue{address, name, client, consumer}, j.cluster, load)
+	measured, err := measure(natsQueue{address, name, client, consumer, pulls}, j.cluster, load)
 
 	ctx, cancel = context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -81,6 +84,7 @@ type natsQueue struct {
 	stream   string
 	client   jetstream.JetStream
 	consumer jetstream.Consumer
+	pulls    []jetstream.PullConsumeOpt
 }
 
 func (q natsQueue) publisher() publisher {
@@ -120,7 +124,7 @@ func (q natsQueue) work(ctx context.Context, ready func(), handle func(...[]byte
 		if err := errors.Join(handle(message.Data()), message.Ack()); err != nil {
 			fail(err)
 		}
-	}, jetstream.PullMaxMessages(inFlightMax))
+	}, q.pulls...)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ use prost::Message;
 use tokio_stream::Stream;
 use tonic::body::Body;
 use tonic::client::GrpcService;
-use tonic::codec::{DecodeBuf, Decoder, Streaming};
+use tonic::codec::{BufferSettings, DecodeBuf, Decoder, Streaming};
 use tonic::codegen::http::HeaderValue;
 use tonic::codegen::{StdError, http};
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -62,6 +62,8 @@ struct EncodeBuffer {
     current: BytesMut,
     /// Whether `current` has grown beyond [`RETAINED_BYTES_MAX`].
     is_large: bool,
+    /// What [`Self::bytes`] will be at the end of the message that is being encoded.
+    message_end: usize,
 }
 
 impl EncodeBuffer {
@@ -71,6 +73,7 @@ impl EncodeBuffer {
             .map_err(|_| Status::internal("a message of more than 4 GiB cannot be sent"))?;
         self.put_u8(0);
         self.put_u32(bytes);
+        self.message_end = self.bytes() + bytes as usize;
         message.encode_raw(self);
         Ok(())
     }
@@ -118,6 +121,12 @@ unsafe impl BufMut for EncodeBuffer {
     fn put<T: Buf>(&mut self, mut source: T) {
         let bytes = source.remaining();
         if bytes < PIECE_BYTES_MIN {
+            let is_full = self.current.capacity() - self.current.len() < bytes;
+            if is_full && self.current.len() > RETAINED_BYTES_MAX {
+                // The message has many small fields. Doubling would copy them again and again, and
+                // leave up to half of the buffer unused.
+                self.current.reserve(self.message_end - self.bytes());
+            }
             self.current.put(source);
             return;
         }
@@ -355,6 +364,11 @@ impl<M> Decoder for QueueDecoder<M> {
     fn decode(&mut self, _: &mut DecodeBuf<'_>) -> Result<Option<M>, Status> {
         Ok(lock_queue(&self.0).pop_front())
     }
+
+    /// The default would allocate 8 KiB for each stream.
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(HEADER_BYTES, COALESCE_BYTES)
+    }
 }
 
 /// Wraps a body, and returns it with the matching decoder.
@@ -506,6 +520,16 @@ mod tests {
             let shared = found.iter().filter(|piece| piece.as_ptr() == payload.as_ptr()).count();
             assert_eq!(shared, if bytes < PIECE_BYTES_MIN { 0 } else { 2 }, "{bytes}");
         }
+    }
+
+    #[test]
+    fn message_of_many_small_fields_gets_a_buffer_of_its_size() {
+        let record = v1::Record { value: Some(vec![9; 1_000].into()), ..Default::default() };
+        let message = v1::ProduceRequest { records: vec![record; 600], ..Default::default() };
+        let mut pieces = EncodeBuffer::default();
+        pieces.encode(&message).unwrap();
+        assert_eq!(pieces.current.capacity(), HEADER_BYTES + message.encoded_len());
+        assert_eq!(pieces.next().unwrap()[HEADER_BYTES..], message.encode_to_vec());
     }
 
     #[test]

@@ -18,6 +18,7 @@ use super::{caller_of, response_memory, wait_until_set};
 use crate::access::Principal;
 use crate::budget::Reservation;
 use crate::error::BrokerError;
+use crate::service::error::node_is_stopping;
 use crate::service::{SettleFailure, WorkEvent, WorkSession};
 
 /// The capacity of the queue to the connection: one message being sent, and one being prepared.
@@ -62,7 +63,7 @@ pub(super) async fn serve(
             }
             () = client.context.service.authorizer().access_revoked(&caller) => Err(permissions_changed()),
             () = wait_until_set(&mut stopping) => {
-                Err(client.status(BrokerError::NotReady { why: "the node is stopping".into() }))
+                Err(client.status(node_is_stopping()))
             }
             outcome = work => outcome,
         };

@@ -232,3 +232,8 @@ pub(crate) fn is_transient_error(error: &BrokerError) -> bool {
 pub(crate) fn invalid(field: &str, why: impl Into<String>) -> BrokerError {
     BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() }
 }
+
+/// Returns the error with which a stopping node ends a stream.
+pub(crate) fn node_is_stopping() -> BrokerError {
+    BrokerError::NotReady { why: "the node is stopping".into() }
+}

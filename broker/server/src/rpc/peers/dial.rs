@@ -27,7 +27,7 @@ use crate::config::{InternalTlsMode, TlsStage};
 use crate::env::Tasks;
 use crate::net::{CachingResolver, NodeTls, PlainOrTls, TLS_ALERT_RECORD};
 use crate::rpc::{
-    CONNECTION_WINDOW_BYTES, HTTP2_PREFACE, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
+    CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HTTP2_PREFACE, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
     STREAM_WINDOW_BYTES,
 };
 
@@ -200,6 +200,8 @@ impl Dialer {
             .initial_stream_window_size(self.stream_window_bytes)
             .initial_connection_window_size(self.connection_window_bytes)
             .http2_adaptive_window(false)
+            // Each frame is one write, and a payload that spans frames is copied.
+            .max_frame_size(FRAME_BYTES_MAX)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true))

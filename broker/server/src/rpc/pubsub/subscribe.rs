@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Fuse};
-use futures::{FutureExt, StreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use highwater_proto::pubsub::v1::{Open, Settlement, SubscribeRequest, SubscribeResponse};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Interval, MissedTickBehavior};
@@ -16,12 +16,11 @@ use super::resets;
 use super::status::status;
 use crate::access::Principal;
 use crate::budget::Reservation;
-use crate::error::BrokerError;
 use crate::rpc::calls::{Calls, ResponseStream};
 use crate::rpc::listener_context::{ListenerContext, deadline, expired, permissions_changed};
 use crate::rpc::silence::SilenceTimer;
 use crate::rpc::{caller_of, response_memory, wait_until_set};
-use crate::service::{Ending, NamedStream, Service, WorkLinks};
+use crate::service::{Ending, NamedStream, Service, WorkLinks, error};
 
 const PATH: &str = "/highwater.pubsub.v1.PubSubService/Subscribe";
 /// How long a stream may take to send `open`.
@@ -35,7 +34,8 @@ const QUEUED_MAX: usize = 4;
 /// The most requests whose settlements are collected before they are sent to the leaders.
 const COLLECTED_REQUESTS_MAX: usize = 256;
 
-type Outbound = Result<(SubscribeResponse, Reservation), Status>;
+/// Boxed, because a channel allocates its slots in blocks of 32, whatever its capacity.
+type Outbound = Result<Box<(SubscribeResponse, Reservation)>, Status>;
 /// Completes when the caller may no longer use its stream.
 type Interruption = Fuse<BoxFuture<'static, (Ending, Status)>>;
 
@@ -79,7 +79,8 @@ async fn subscribe(
     });
     let aborted = |_| vec![Err(Status::unavailable("the stream's task was aborted"))];
     let last = finished.map(move |last| stream::iter(last.unwrap_or_else(aborted)));
-    Ok(response_memory::stream(ReceiverStream::new(responses).chain(last.flatten_stream()).boxed()))
+    let responses = ReceiverStream::new(responses).chain(last.flatten_stream());
+    Ok(response_memory::stream(responses.map_ok(|response| *response).boxed()))
 }
 
 fn interruption(
@@ -160,7 +161,7 @@ impl Subscriber {
         if self.outbound.capacity() == QUEUED_MAX {
             let mut response = SubscribeResponse::default();
             response.cursor = cursor;
-            _ = self.outbound.try_send(Ok((response, Reservation::default())));
+            _ = self.outbound.try_send(Ok(Box::new((response, Reservation::default()))));
         }
         self.idle.reset();
     }
@@ -198,7 +199,7 @@ impl Subscriber {
                     reject_settlements(&self.settlements_of(request)?.unwrap_or_default())?;
                 }
                 response = next => {
-                    outbound.try_send(Ok(response?)).map_err(|_| disconnected())?;
+                    outbound.try_send(Ok(Box::new(response?))).map_err(|_| disconnected())?;
                     self.idle.reset();
                 }
                 _ = self.idle.tick() => self.send_empty(stream.cursor()),
@@ -230,7 +231,7 @@ impl Subscriber {
             while let Ok(slot) = outbound.try_reserve()
                 && let Some(response) = stream.next_response()
             {
-                slot.send(Ok(response));
+                slot.send(Ok(Box::new(response)));
                 self.idle.reset();
             }
             let reads = self.is_reading && failure.is_none() && stream.accepts_settlements();
@@ -255,7 +256,8 @@ impl Subscriber {
                 failure.get_or_insert(status);
             }
         }
-        self.last_responses.extend(std::iter::from_fn(|| stream.next_response()).map(Ok));
+        let last = std::iter::from_fn(|| stream.next_response());
+        self.last_responses.extend(last.map(Box::new).map(Ok));
         let closed = stream.close_links().await.map_err(|error| status(&error));
         failure.map_or(closed, Err)
     }
@@ -289,11 +291,11 @@ fn reject_settlements(settlements: &[Settlement]) -> Result<(), Status> {
 }
 
 fn invalid(field: &str, why: impl Into<String>) -> Status {
-    status(&BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() }.into())
+    status(&error::invalid(field, why).into())
 }
 
 fn node_is_stopping() -> Status {
-    status(&BrokerError::NotReady { why: "the node is stopping".into() }.into())
+    status(&error::node_is_stopping().into())
 }
 
 fn disconnected() -> Status {

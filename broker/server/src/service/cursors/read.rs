@@ -332,7 +332,11 @@ impl CursorService {
     }
 }
 
-pub(super) fn leader_of(view: &SharedView, topic: &TopicView, partition: u32) -> Option<NodeId> {
+pub(in crate::service) fn leader_of(
+    view: &SharedView,
+    topic: &TopicView,
+    partition: u32,
+) -> Option<NodeId> {
     let (leader, _) = view.with_leader(topic.partitions.get(partition as usize)?.group)?;
     Some(leader)
 }

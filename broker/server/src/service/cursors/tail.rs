@@ -139,7 +139,6 @@ impl CursorService {
         positions: &[(u32, LogPosition)],
         bytes_max: usize,
     ) -> ReadResult {
-        let _slot = feed.own_read_slot(route).await;
         let outcomes = match route {
             Route::Read(leader) => {
                 let bounds =
@@ -299,7 +298,9 @@ impl Tail {
             let (topic, bytes_max) =
                 (Arc::clone(&self.topic), bytes_max.min(feed.own_read_bytes()));
             let read = async move {
-                (route, service.read_own(&feed, &topic, route, &positions, bytes_max).await)
+                let _slot = feed.own_read_slot(route).await;
+                // Boxed, because the read's state is large, and thousands may wait for a slot.
+                (route, service.read_own(&feed, &topic, route, &positions, bytes_max).boxed().await)
             };
             self.reads.push(AbortOnDropHandle::new(self.service.tasks.spawn(read.boxed())));
         }

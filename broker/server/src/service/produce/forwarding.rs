@@ -18,6 +18,7 @@ use crate::cluster::peer::PeerError;
 use crate::cluster::{NodeId, SharedView};
 use crate::error::BrokerError;
 use crate::net::InFlight;
+use crate::service::cursors::read::leader_of;
 use crate::service::error::{CallError, from_leader};
 use crate::service::{BatchOrigin, RequestConditions, with_deferred_inputs};
 use crate::traces;
@@ -104,7 +105,7 @@ impl ProduceService {
         let (mut full, mut singles) = (Vec::new(), Vec::new());
         let mut open: BTreeMap<NodeId, Bundle> = BTreeMap::new();
         for (index, request) in requests.iter().enumerate() {
-            let leader = leader_of(&view, request).filter(|leader| {
+            let leader = leader_for(&view, request).filter(|leader| {
                 is_supported && *leader != self.node.id() && view.nodes.contains_key(leader)
             });
             let Some(leader) = leader else {
@@ -301,15 +302,13 @@ impl ProduceService {
 }
 
 /// Returns the last known leader of a request's partition.
-fn leader_of(view: &SharedView, request: &v1::ProduceRequest) -> Option<NodeId> {
-    let topic = view.topics.get(&request.topic)?;
-    let partition = topic.partitions.get(request.partition? as usize)?;
-    view.leaders.get(&partition.group).map(|(leader, _)| *leader)
+fn leader_for(view: &SharedView, request: &v1::ProduceRequest) -> Option<NodeId> {
+    leader_of(view, view.topics.get(&request.topic)?, request.partition?)
 }
 
 /// Whether the partitions of all requests have another leader than `former`.
 fn is_replaced(view: &SharedView, former: NodeId, requests: &[v1::ProduceRequest]) -> bool {
-    requests.iter().all(|request| leader_of(view, request).is_some_and(|leader| leader != former))
+    requests.iter().all(|request| leader_for(view, request).is_some_and(|leader| leader != former))
 }
 
 fn missing_result() -> CallError {

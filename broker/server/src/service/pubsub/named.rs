@@ -30,6 +30,7 @@ use crate::cluster::{NodeId, QueueOrder, QueueView, SharedView};
 use crate::env::random_seed;
 use crate::error::BrokerError;
 use crate::net::wait_until_set;
+use crate::service::error::node_is_stopping;
 use crate::service::queues::{check_max, held_bytes, payload_bytes, worker_name};
 use crate::service::quotas::buckets::Limit;
 use crate::service::{CallError, count};
@@ -120,7 +121,7 @@ impl PubSubService {
         let shutdown_guard = self.queues.watch_subscriptions_end();
         let mut signals = [shutdown_guard.clone(), self.node.watch_stopping()];
         if signals.iter().any(|signal| *signal.borrow()) {
-            return Err(node_is_stopping());
+            return Err(node_is_stopping().into());
         }
         let stopping = async move {
             let [before_stopping, stopping] = &mut signals;
@@ -245,7 +246,7 @@ impl NamedStream {
             biased;
             Some(()) = OptionFuture::from(self.stopping.as_mut()) => {
                 self.stopping = None;
-                self.fail(Ending::Stopping, node_is_stopping());
+                self.fail(Ending::Stopping, node_is_stopping().into());
             }
             Ok(()) = self.views.changed() => self.refresh_at = Duration::ZERO,
             Some(granted) = OptionFuture::from(self.awaited_memory.as_mut()) => {
@@ -397,8 +398,4 @@ impl Link {
         // If the link has ended, its responses report that.
         _ = self.requests.send(v1::WorkRequest { message: Some(request) });
     }
-}
-
-fn node_is_stopping() -> CallError {
-    BrokerError::NotReady { why: "the node is stopping".into() }.into()
 }

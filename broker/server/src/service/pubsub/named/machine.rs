@@ -13,9 +13,11 @@ mod settlements;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
 use std::time::Duration;
 
+use foldhash::HashMap;
 use highwater_proto::v1::work_request::Message as Request;
 use highwater_proto::v1::{self, QueueReceipt, SettleAction};
 
@@ -125,7 +127,8 @@ pub(super) struct Machine {
     pub(super) queue: QueueTraits,
     in_flight_max: usize,
     phase: Phase,
-    /// The events that the client holds, and those in `arrivals`.
+    /// The events that the client holds, and those in `arrivals`. Leaders choose the keys, so the
+    /// hash function need not resist collisions.
     locks: HashMap<QueueReceipt, Lock>,
     /// The number of locks that the client holds.
     sent: usize,
@@ -147,7 +150,7 @@ impl Machine {
             queue: QueueTraits::default(),
             in_flight_max,
             phase: Phase::Delivering,
-            locks: HashMap::new(),
+            locks: HashMap::default(),
             sent: 0,
             arrivals: VecDeque::new(),
             release_surplus_at: None,
@@ -193,9 +196,9 @@ impl Machine {
             return receipts.for_each(|receipt| self.release(now, receipt, 0));
         };
         let had_locks = !self.locks.is_empty();
-        messages.retain(|message| match message.receipt {
-            Some(receipt) if !self.locks.contains_key(&receipt) => {
-                self.locks.insert(receipt, Lock { is_sent: false, confirmed_at: now });
+        messages.retain(|message| match message.receipt.map(|it| self.locks.entry(it)) {
+            Some(Entry::Vacant(entry)) => {
+                entry.insert(Lock { is_sent: false, confirmed_at: now });
                 true
             }
             _ => false,
@@ -235,7 +238,7 @@ impl Machine {
             let is_known = receipt.partition < self.queue.partitions
                 || self.settlements.has_route(receipt.partition);
             // A leader would take an acknowledgement for a late one, and undo the first outcome.
-            let is_repeat = !self.locks.contains_key(&receipt) && self.returned.contains(&receipt);
+            let is_repeat = self.returned.contains(&receipt) && !self.locks.contains_key(&receipt);
             if queue_id == self.queue_id && is_known && !is_repeat {
                 if action.kind != SettleAction::Acknowledge {
                     self.returned.insert(receipt);

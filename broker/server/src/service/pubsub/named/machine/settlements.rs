@@ -74,7 +74,7 @@ impl Reports {
 pub(super) struct Settlements {
     leaders: BTreeMap<NodeId, Leader>,
     /// A deposed leader may not know it yet, so the latest claim to a partition wins.
-    routes: HashMap<u32, NodeId>,
+    routes: BTreeMap<u32, NodeId>,
     unsent: Vec<Pending>,
     /// Those that are sent again at `retry_at`.
     failed: Vec<Pending>,

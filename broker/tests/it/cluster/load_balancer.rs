@@ -1,11 +1,13 @@
-//! Three processes behind a TCP load balancer that polls `/readyz`.
+//! Nodes that stop with a shutdown delay, as behind a TCP load balancer that polls `/readyz`.
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt;
 use highwater_proto::pubsub::v1::pub_sub_service_client::PubSubServiceClient;
 use highwater_proto::pubsub::v1::{Event, PublishRequest};
 use highwater_testing::free_address;
@@ -17,6 +19,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
+use super::nodes::{Nodes, stable_leaders};
 use super::processes::{Processes, read_all};
 use crate::harness::*;
 
@@ -192,4 +195,54 @@ async fn rolling_restart_fails_no_publish() {
     let values: BTreeSet<&String> = stored.iter().map(|(_, _, value)| value).collect();
     let published: usize = progress.counts().iter().sum();
     assert_eq!((stored.len(), values.len()), (published, published));
+}
+
+/// Whether a web listener responds, and leaves the connection open.
+async fn keeps_connections(address: std::net::SocketAddr) -> bool {
+    let head = async {
+        let mut stream = BufReader::new(TcpStream::connect(address).await.ok()?);
+        stream.write_all(b"GET /v1/topics HTTP/1.1\r\nhost: localhost\r\n\r\n").await.ok()?;
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            stream.read_line(&mut head).await.ok().filter(|bytes| *bytes > 0)?;
+        }
+        Some(head)
+    };
+    head.await.is_some_and(|head| !head.contains("connection: close"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_transfers_its_leaderships_before_it_disconnects_its_clients() {
+    let nodes = Nodes::start(|config| {
+        stable_leaders(config);
+        config.web.listen = Some("127.0.0.1:0".into());
+        config.node_shutdown_delay_ms = 1;
+        // The node must not give up on a slow transfer.
+        config.node.shutdown_ms_max = 600_000;
+    })
+    .await;
+    nodes.clients(0).create_topic("orders", 1).await;
+    nodes.wait_for_replicas("orders").await;
+    let group = nodes.groups("orders")[0];
+    let leader = nodes.leader(group).await;
+    let (broker, replica) = (nodes.broker(leader), nodes.replica(leader, group));
+    let web = broker.web_addr().unwrap();
+    broker.announce_stop().await;
+
+    // The shutdown advances only when it is polled, so it cannot disconnect during a check.
+    let mut stopping = pin!(broker.stop());
+    let mut advance = || assert!(stopping.as_mut().now_or_never().is_none());
+    soon("the transfer", async {
+        advance();
+        loop {
+            assert!(keeps_connections(web).await, "the node disconnects clients while it leads");
+            tokio::time::sleep(INTERVAL).await;
+            advance();
+            if !replica.is_leader() {
+                break;
+            }
+        }
+    })
+    .await;
+    soon("stopping", stopping).await;
 }

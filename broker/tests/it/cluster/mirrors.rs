@@ -14,7 +14,7 @@ use highwater_proto::v1::queue_service_client::QueueServiceClient;
 use highwater_testing::free_address;
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest};
 
-use super::nodes::Nodes;
+use super::nodes::{Nodes, index_of};
 use crate::harness::*;
 use crate::kafka::text;
 use crate::kafka::transactions::client::{KafkaClient, OK};
@@ -284,6 +284,43 @@ async fn lost_source_makes_the_lag_unknown_and_allows_only_a_failover() {
     assert_eq!(stopped.topics[0].unmirrored_offsets, None);
     assert_eq!(standby.clients.publish(TOPIC, 0, &["d"]).await.base_offset, 3);
     until("the metric's removal", || async { !has_metric().await }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pending_schedules_stay_reported_while_the_source_cannot_list_them() {
+    const SCHEDULES: &str = "__scheduled";
+    const HOLDER: u64 = 3;
+    let mut nodes = Nodes::start(|config| {
+        config.kafka.listen = Some("127.0.0.1:0".into());
+        config.schedules.partitions = 1;
+    })
+    .await;
+    let source = Site::of(nodes.broker(0)).await;
+    source.fill(1).await;
+    let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
+    client.producer(TOPIC).build().send_at(Duration::from_secs(3_600), "later").await.unwrap();
+
+    // With their only replica on one node, the schedules are all that the source loses with it.
+    let node_ids = vec![HOLDER];
+    let request =
+        v1::ReassignPartitionRequest { topic: SCHEDULES.into(), node_ids, ..Default::default() };
+    source.clients.cluster().reassign_partition(request).await.unwrap();
+    until("the reassignment", || async {
+        let view = nodes.broker(0).node().view();
+        view.topics.get(SCHEDULES).is_some_and(|topic| topic.partitions[0].replicas.len() == 1)
+    })
+    .await;
+    let address = nodes.broker(0).kafka_addr().unwrap().to_string();
+    let broker = start_at(&free_address(), &address).await;
+    let standby = Site::of(&broker.broker).await;
+    standby.start_mirror().await;
+    standby.wait_for_problem("1 pending schedule").await;
+
+    nodes.stop(index_of(HOLDER)).await;
+    standby.wait_for_problem("the source's schedules could not be read").await;
+    let verified = standby.admin.latest_mirror_verification(MIRROR, &[]).await.unwrap();
+    let pending = verified.findings.iter().find(|finding| finding.kind == "pending_schedules");
+    assert_eq!(pending.and_then(|finding| finding.count), Some(1), "{verified:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

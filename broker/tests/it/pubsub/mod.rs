@@ -1,6 +1,7 @@
 //! The publish/subscribe API, through a generated client.
 
 mod definition;
+mod features;
 mod named;
 mod publish;
 mod unnamed;

@@ -186,6 +186,31 @@ async fn delivery_is_charged_once_to_the_consume_quota() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn filtered_events_are_neither_charged_nor_counted_as_sent() {
+    let (other, wanted) = ("x".repeat(5_000), "y".repeat(1_000));
+    for (subscription, filtered) in [("", 2.0), (QUEUE, 0.0)] {
+        let SecuredBroker { broker, local } = &SecuredBroker::start().await;
+        local.admin().set_auth(Auth::Open).await.unwrap();
+        broker.clients().create_topic(TOPIC, 1).await;
+        let events = [("a", &other), ("b", &other), ("c", &wanted)];
+        let events = events.map(|(key, value)| event(Some(key), value));
+        publish(&mut stub_of(broker), TOPIC, events.into()).await;
+        // At this rate, a charge for one filtered event would stall the stream for eight minutes.
+        let mut quota = Quota::new("*");
+        quota.consume_bytes_per_s = Some(10);
+        local.admin().set_quota(&quota).await.unwrap();
+
+        let mut request = open(TOPIC, subscription, "start");
+        request.filter = "key=c".to_owned();
+        let mut subscriber = Subscriber::open(&mut stub_of(broker), request).await.unwrap();
+        assert_receives(&mut subscriber, &[&wanted]).await;
+        assert!(metric(broker, "throttled_seconds_total").await > 90.0, "{subscription:?}");
+        assert_eq!(metric(broker, "fetch_records_total").await, 1.0, "{subscription:?}");
+        assert_eq!(metric(broker, "fetch_filtered_records_total").await, filtered);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn metrics_count_published_and_delivered_events() {
     const VALUES: [&str; 3] = ["a", "bb", "ccc"];
     for (subscription, queue_deliveries) in [("", 0.0), (QUEUE, 3.0)] {

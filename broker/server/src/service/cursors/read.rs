@@ -286,15 +286,24 @@ impl CursorService {
         })
     }
 
-    /// Updates the metrics for records that a reader receives.
+    /// Updates the metrics for a slice that a reader receives.
     pub(super) fn count_delivered(&self, topic: &TopicView, slice: &PartitionSlice) {
-        if slice.is_counted || slice.records.is_empty() {
-            return;
+        if !slice.is_counted && !slice.records.is_empty() {
+            self.count_records(topic, slice.partition, &slice.records);
         }
-        let records = slice.records.len() as u64;
-        let bytes = slice.records.iter().map(decode::payload_bytes).sum::<usize>() as u64;
+    }
+
+    /// Updates the metrics for records that their leader has not counted.
+    pub(super) fn count_records(
+        &self,
+        topic: &TopicView,
+        partition: u32,
+        records: &[v1::FetchedRecord],
+    ) {
+        let bytes = records.iter().map(decode::payload_bytes).sum::<usize>() as u64;
+        let records = records.len() as u64;
         self.metrics.fetched(records, bytes);
-        let placement = topic.partitions.get(slice.partition as usize);
+        let placement = topic.partitions.get(partition as usize);
         match placement.and_then(|it| self.node.replica(it.group)) {
             Some(replica) => {
                 replica.traffic(|| self.metrics.topic(&topic.name)).fetched(bytes);

@@ -30,6 +30,7 @@ use crate::backoff::Backoff;
 use crate::cluster::{SharedView, TopicView};
 use crate::error::BrokerError;
 use crate::service::error::CallError;
+use crate::service::quotas::buckets::Limit;
 use crate::service::quotas::throttle::PrepaidQuota;
 use crate::service::schemas::decoding::{CHUNK_BYTES_DEFAULT, DecodedChunk, SchemaDecoder};
 
@@ -50,6 +51,8 @@ pub(crate) struct Tail {
     backoff: Backoff,
     /// The wait for the principal's quota. As a task, it keeps its turn if a call is cancelled.
     quota: Option<AbortOnDropHandle<Result<PrepaidQuota, BrokerError>>>,
+    /// The partition of the last slice, unless its leader has counted it in the metrics.
+    uncounted_partition: Option<u32>,
 }
 
 /// The purpose of a read.
@@ -57,6 +60,8 @@ pub(crate) struct Tail {
 enum Purpose {
     /// For the client, within its quota.
     Deliver,
+    /// The same, but only the records that pass a filter are charged and counted.
+    Filter,
     /// Only to detect that data is available.
     Probe,
 }
@@ -87,6 +92,7 @@ impl CursorService {
             retry: None,
             backoff: LEADER_BACKOFF,
             quota: None,
+            uncounted_partition: None,
         })
     }
 
@@ -175,6 +181,26 @@ impl Tail {
         self.read(Purpose::Deliver, bytes_max).await
     }
 
+    /// Like [`Self::next`], for a reader that passes each record to [`Self::count_filtered`].
+    pub(crate) async fn next_to_filter(
+        &mut self,
+        bytes_max: usize,
+    ) -> Result<PartitionSlice, CallError> {
+        self.read(Purpose::Filter, bytes_max).await
+    }
+
+    /// Counts a record of the last slice, and charges the quota for it if it matches.
+    pub(crate) fn count_filtered(&self, record: &v1::FetchedRecord, is_match: bool) {
+        if !is_match {
+            return self.service.metrics.filtered_out(1);
+        }
+        let bytes = record.encoded_len() as u64;
+        self.service.quotas.overdraw(&self.principal, Limit::ConsumeBytes, bytes);
+        if let Some(partition) = self.uncounted_partition {
+            self.service.count_records(&self.topic, partition, std::slice::from_ref(record));
+        }
+    }
+
     async fn read(
         &mut self,
         purpose: Purpose,
@@ -188,7 +214,7 @@ impl Tail {
                 continue;
             }
             let prepaid = match purpose {
-                Purpose::Deliver => self.prepay(bytes_max).await?,
+                Purpose::Deliver | Purpose::Filter => self.prepay(bytes_max).await?,
                 Purpose::Probe => PrepaidQuota::default(),
             };
             let resource = Resource::Topic(&self.topic.name);
@@ -196,9 +222,10 @@ impl Tail {
             let bytes_max = usize::try_from(prepaid.cap(bytes_max as u64)).unwrap_or(bytes_max);
             let slice = self.take(bytes_max);
             // Under a quota, a larger read would hold memory while the reader waits.
-            let reads_ahead = purpose == Purpose::Deliver && prepaid.amount().is_none();
+            let reads_ahead = purpose != Purpose::Probe && prepaid.amount().is_none();
             self.start_reads(if reads_ahead { usize::MAX } else { bytes_max });
             let Some(slice) = slice else { continue };
+            self.uncounted_partition = (!slice.is_counted).then_some(slice.partition);
             if purpose == Purpose::Deliver {
                 let bytes = || slice.records.iter().map(|it| it.encoded_len() as u64).sum();
                 self.service.quotas.reconcile(prepaid, bytes);

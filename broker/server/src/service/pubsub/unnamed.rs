@@ -158,7 +158,11 @@ impl ResponseBuilder {
             }
             if self.unsent.is_none() {
                 let may_wait = self.is_empty();
-                let next = self.tail.next(bytes_max - self.response_bytes);
+                let room = bytes_max - self.response_bytes;
+                let next = match self.filter {
+                    Some(_) => self.tail.next_to_filter(room).left_future(),
+                    None => self.tail.next(room).right_future(),
+                };
                 let slice = if may_wait { Some(next.await) } else { next.now_or_never() };
                 let Some(slice) = slice else { return Ok(ResponseEnd::NothingReady) };
                 let PartitionSlice { partition, records, next, is_gap, memory, .. } = slice?;
@@ -187,7 +191,9 @@ impl ResponseBuilder {
             let mut unchecked = unsent.records.range(unsent.matched..).cloned().collect();
             let chunk = self.cursors.decode(principal, decoder, topic, &mut unchecked).await?;
             for record in &chunk.records {
-                if filter.matches(record) {
+                let is_match = filter.matches(record);
+                self.tail.count_filtered(&record.stored, is_match);
+                if is_match {
                     unsent.matched += 1;
                 } else {
                     self.response_bytes += record.stored.encoded_len() + OVERHEAD_BYTES;

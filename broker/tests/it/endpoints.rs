@@ -45,9 +45,10 @@ async fn reflection_lists_the_public_services_and_nothing_internal() {
     }
     assert!(names.contains(&"grpc.health.v1.Health".to_owned()));
     assert!(!names.iter().any(|name| name.contains("internal")), "{names:?}");
-    let symbol = "highwater.v1.ProducerService.Produce".to_owned();
-    let found = reflect(&clients, MessageRequest::FileContainingSymbol(symbol)).await;
-    assert!(matches!(found, Ok(MessageResponse::FileDescriptorResponse(_))));
+    for symbol in ["highwater.v1.ProducerService.Produce", "google.rpc.ErrorInfo"] {
+        let found = reflect(&clients, MessageRequest::FileContainingSymbol(symbol.into())).await;
+        assert!(matches!(found, Ok(MessageResponse::FileDescriptorResponse(_))), "{symbol}");
+    }
     let internal = "highwater.internal.v1.NodeService".to_owned();
     let hidden = reflect(&clients, MessageRequest::FileContainingSymbol(internal)).await;
     assert_eq!(hidden.unwrap_err().code(), tonic::Code::NotFound);

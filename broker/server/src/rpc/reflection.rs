@@ -23,6 +23,8 @@ fn routes() -> Routes {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(highwater_proto::PUBLIC_DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            // Tools such as grpcurl decode the details of an error with these.
+            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
     };
     let v1 = builder().build_v1().expect("the built-in descriptors are valid");
     let v1alpha = builder().build_v1alpha().expect("the built-in descriptors are valid");

@@ -3,8 +3,9 @@ import { isUtf8 } from "node:buffer";
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
-import { checkInteger, checkKeys, checkPartition, checkText, messageOf } from "./checks";
+import { checkInteger, checkKeys, checkPartition, checkText } from "./checks";
 import { invalid } from "./errors";
+import { parseJson, stringifyJson } from "./json";
 import { currentTrace } from "./trace";
 
 /** What a CloudEvents string must not contain. */
@@ -91,21 +92,8 @@ export function validate<T>(schema: StandardSchemaV1<unknown, T>, data: unknown)
   return result instanceof Promise ? result.then(unwrap) : unwrap(result);
 }
 
-export function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch (error) {
-    throw invalid(`the event is not valid JSON: ${messageOf(error)}`, error);
-  }
-}
-
 function toJson(value: unknown): string {
-  let text: string | undefined;
-  try {
-    text = JSON.stringify(value);
-  } catch (error) {
-    throw invalid(`the event cannot be encoded as JSON: ${messageOf(error)}`, error);
-  }
+  const text = stringifyJson(value);
   if (text === undefined) throw invalid("the event has no value; use null for a tombstone");
   if (text === "{}") checkPlain("value", value);
   return text;

@@ -1,8 +1,9 @@
 // Events that were read from a topic or a queue, in either CloudEvents mode or in none.
 import { isUtf8 } from "node:buffer";
 import { invalid } from "./errors";
-import { type EventType, parseJson, validate } from "./events";
+import { type EventType, validate } from "./events";
 import type { FetchedRecord } from "./generated/protocol";
+import { parseJson } from "./json";
 import { toNumber } from "./wire";
 
 /** The schema registry's wire format starts with a zero byte and a 32-bit ID. */
@@ -73,7 +74,7 @@ export class ReceivedEvent {
     );
   }
 
-  /** Returns the data as parsed JSON, whatever its content type. */
+  /** Returns the data as parsed JSON, whatever its content type. Unsafe integers are bigints. */
   json(): unknown {
     return this.#payload(decodeJson);
   }

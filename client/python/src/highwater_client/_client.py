@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal, Self, Unpack
+from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel
 
@@ -125,7 +126,7 @@ class Client:
         id: str,
         every: Duration | None = None,
         cron: str | None = None,
-        time_zone: str | None = None,
+        time_zone: str | ZoneInfo | None = None,
         catch_up: Duration | None = None,
         key: Key = None,
         headers: Headers | None = None,
@@ -145,7 +146,7 @@ class Client:
             recurrence=pb.Recurrence(
                 every_ms=None if every is None else to_ms("every", every),
                 cron=cron,
-                time_zone=time_zone,
+                time_zone=_zone_name(time_zone),
                 catch_up_ms=None if catch_up is None else to_ms("catch_up", catch_up),
             ),
             partition=partition,
@@ -257,6 +258,14 @@ class Client:
             if not follow and page.next_offset >= end.next_offset:
                 return
             request.position.offset = page.next_offset
+
+
+def _zone_name(zone: str | ZoneInfo | None) -> str | None:
+    if zone is None or isinstance(zone, str):
+        return zone
+    if isinstance(zone, ZoneInfo) and zone.key:
+        return zone.key
+    raise TypeError(f"time_zone must be an IANA name, or a ZoneInfo that has one, not {zone!r}")
 
 
 def _request_id() -> int:

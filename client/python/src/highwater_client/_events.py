@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime
-from functools import cache, partial
+from functools import cache
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
@@ -16,6 +16,7 @@ from pydantic_core import from_json, to_json, to_jsonable_python
 
 from . import _proto as pb
 from . import _trace
+from ._compare import difference
 from ._time import from_unix_ms
 
 T = TypeVar("T")
@@ -25,7 +26,8 @@ Headers: TypeAlias = Mapping[str, str | bytes | None]
 # An attribute cannot contain control characters, surrogates or noncharacters.
 _PLANE_ENDS = "".join(chr(plane << 16 | low) for plane in range(17) for low in (0xFFFE, 0xFFFF))
 _ATTRIBUTE = re.compile(f"[^\x00-\x1f\x7f-\x9f\ud800-\udfff\ufdd0-\ufdef{_PLANE_ENDS}]+")
-_MASKED_SECRET = b'"**********"'
+# The schema registry's wire format starts with a zero byte and a 32-bit ID.
+_SCHEMA_ID_BYTES = 5
 _STRUCTURED = "application/cloudevents+json"
 
 
@@ -134,16 +136,11 @@ def encode(
 def _dump_event(value: object) -> bytes:
     """Serializes an event, unless a worker would reject it or read other values."""
     codec = adapter(type(value))
-    dump = partial(codec.dump_json, by_alias=True, round_trip=True, warnings="error")
-    body = dump(value)
-    parsed = codec.validate_json(body, by_name=True)
-    if parsed == value or codec.dump_python(parsed) == codec.dump_python(value):
-        return body
-    # Other differences, such as a tuple that becomes a list, are harmless.
-    if _MASKED_SECRET in body or from_json(dump(parsed)) != from_json(body):
+    body = codec.dump_json(value, by_alias=True, round_trip=True, warnings="error")
+    if found := difference(value, codec.validate_json(body, by_name=True)):
         raise ValueError(
-            f"{type(value).__name__} changes when its JSON is parsed; "
-            "check its secret fields, serialization aliases and validators"
+            f"{type(value).__name__}{found}; declare each field's exact type, tag the classes of "
+            "a union with a Literal field, and check secrets, aliases, validators and __post_init__"
         )
     return body
 
@@ -182,6 +179,10 @@ def _media_type(content_type: object) -> str:
 
 def _is_json(media_type: str) -> bool:
     return media_type.endswith(("/json", "+json"))
+
+
+def _without_schema_id(data: bytes) -> bytes:
+    return data[_SCHEMA_ID_BYTES:] if data.startswith(b"\0") else data
 
 
 class Record:
@@ -223,12 +224,13 @@ class Record:
         if data is None:
             return None
         if _is_json(media_type):
-            return from_json(data)
+            return from_json(_without_schema_id(data))
         return data.decode() if media_type.startswith("text/") else data
 
     def parse(self, cls: type[T]) -> T:
         """Validates the JSON data as `cls`. Raises `ValueError` if it does not match."""
-        value: T = adapter(cls).validate_json(self._payload()[1] or b"null", by_name=True)
+        data = _without_schema_id(self._payload()[1] or b"null")
+        value: T = adapter(cls).validate_json(data, by_name=True)
         return value
 
     @property
@@ -241,7 +243,7 @@ class Record:
         return self.attribute("type")
 
     def _envelope(self) -> dict[str, Any]:
-        if isinstance(envelope := from_json(self.value or b""), dict):
+        if isinstance(envelope := from_json(_without_schema_id(self.value or b"")), dict):
             return envelope
         raise ValueError("the CloudEvents envelope is not a JSON object")
 

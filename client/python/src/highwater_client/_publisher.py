@@ -18,6 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TypedDict
+from uuid import UUID
 
 from . import _proto as pb
 from ._errors import HighwaterError, InvalidRequestError, UnavailableError, WrongOffsetError
@@ -65,7 +66,7 @@ class PublishOptions(TypedDict, total=False):
     """The offset that the first event must get; otherwise `WrongOffsetError`."""
     fence: Fence | None
     """A claim that must still be the newest; otherwise `FencedError`."""
-    idempotency_key: str | None
+    idempotency_key: str | UUID | None
     """A repeated call with this key writes nothing, and returns the original positions."""
 
 
@@ -92,6 +93,10 @@ class Call:
         if self.partition is not None and not 0 <= self.partition < 2**31:
             raise ValueError(f"{self.partition} is not a valid partition")
         offset, key = options.get("expected_offset"), options.get("idempotency_key")
+        if isinstance(key, UUID):
+            key = str(key)
+        elif not isinstance(key, str | bytes | None):
+            raise TypeError(f"idempotency_key must be str or UUID, not {type(key).__name__}")
         claim = None
         if fence := options.get("fence"):
             if fence.topic != topic or self.partition not in (None, fence.partition):

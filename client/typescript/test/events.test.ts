@@ -1,0 +1,71 @@
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import { defineEvent, InvalidRequestError, type NewEvent } from "highwater-client";
+import { startBroker, type TestBroker } from "highwater-client/testing";
+import { z } from "zod";
+import { readAll } from "./support";
+
+describe("events", () => {
+  let broker: TestBroker;
+  before(async () => {
+    broker = await startBroker();
+  });
+  after(() => broker.stop());
+
+  async function roundTrip(topic: string, events: NewEvent[]) {
+    await broker.client.declareTopic(topic);
+    await broker.client.publishMany(topic, events);
+    return readAll(broker.client, topic);
+  }
+
+  const assertRejected = (value: unknown, message: RegExp) =>
+    assert.rejects(
+      broker.client.publish("unused", { value }),
+      (error) => error instanceof InvalidRequestError && message.test(error.message),
+    );
+
+  test("an unsafe integer is read as a bigint", async () => {
+    const cases: [string, unknown][] = [
+      ["9007199254740993", 9007199254740993n],
+      ["[9007199254740991,9007199254740992]", [9007199254740991, 9007199254740992n]],
+      ['{"a": -9223372036854775807}', { a: -9223372036854775807n }],
+      ['["\\\\",18446744073709551615]', ["\\", 18446744073709551615n]],
+      ['["\\" 9007199254740993",9007199254740993]', ['" 9007199254740993', 9007199254740993n]],
+      ["[10000000000000000.0,0.30000000000000004,10000000000000000e1]", [1e16, 0.1 + 0.2, 1e17]],
+    ];
+    const events = await roundTrip(
+      "integers",
+      cases.map(([value]) => ({ value })),
+    );
+    assert.deepEqual(
+      events.map((event) => event.data()),
+      cases.map(([, expected]) => expected),
+    );
+  });
+
+  test("a schema gets the exact integer, also from an envelope", async () => {
+    const value = '{"type":"user.v1","data":{"id":9007199254740993}}';
+    const contentType = "application/cloudevents+json";
+    const [event] = await roundTrip("envelope", [{ value, contentType }]);
+    assert(event);
+    const user = (id: z.ZodType) => defineEvent("user", { schema: z.object({ id }) });
+    assert.deepEqual(await event.decode(user(z.coerce.bigint())), { id: 9007199254740993n });
+    await assert.rejects(event.decode(user(z.number())), InvalidRequestError);
+  });
+
+  test("a number that may be a rounded integer is not published", async () => {
+    for (const id of [2 ** 53, -(2 ** 63), 2 ** 64]) await assertRejected({ id }, /rounded/);
+    assert.throws(() => defineEvent("user")({ id: 2 ** 60 }), /rounded/);
+  });
+
+  test("a lone surrogate is not published", async () => {
+    for (const value of [["😀".slice(0, 1)], { ["😀".slice(1)]: 1 }, ["\\\ud83d"]])
+      await assertRejected(value, /lone surrogate/);
+  });
+
+  test("similar values arrive unchanged", async () => {
+    const value = [Number.MAX_SAFE_INTEGER, 1e20, -1.5e300, " 9007199254740993", "😀", "\\ud83d"];
+    const [event] = await roundTrip("similar", [{ value }]);
+    assert.deepEqual(event?.data(), value);
+  });
+});

@@ -1,9 +1,9 @@
 // Retries and failover. Any node forwards a unary call, so the client uses one until it fails.
-import type { IncomingHttpHeaders } from "node:http2";
+import type { IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "./checks";
-import type { Config } from "./config";
-import { Connection } from "./connection";
+import type { Config, Tls } from "./config";
+import { Connection, requestHeaders, urlOf } from "./connection";
 import {
   AuthenticationError,
   closed,
@@ -43,6 +43,13 @@ export interface CallOptions {
   onHeaders?: (headers: IncomingHttpHeaders) => void;
 }
 
+/** What another thread needs to call a method. */
+export interface Endpoint {
+  url: string;
+  tls: Tls["pem"] | undefined;
+  headers: OutgoingHttpHeaders;
+}
+
 export class Cluster {
   readonly #connections = new Map<string, Connection>();
   /** The seeds and the discovered nodes. The first is in use, and one that fails moves to the end. */
@@ -50,7 +57,8 @@ export class Cluster {
   /** The cluster of the discovered nodes, and a topic that the client may describe. */
   #discovery: { clusterId: string | undefined; topic: string } | undefined;
   readonly #verified = new WeakSet<Connection>();
-  #hasResponded = false;
+  /** The address that responded last. */
+  #responder: string | undefined;
   #isClosed = false;
 
   constructor(readonly config: Config) {
@@ -110,6 +118,15 @@ export class Cluster {
     return response;
   }
 
+  /** Returns the method's endpoint on the node that responded last, which is in this cluster. */
+  endpoint(method: Method): Endpoint {
+    return {
+      url: urlOf(required(this.#responder), this.config),
+      tls: this.config.tls?.pem,
+      headers: requestHeaders(method, this.config),
+    };
+  }
+
   close(): void {
     this.#isClosed = true;
     for (const connection of this.#connections.values()) connection.destroy();
@@ -139,14 +156,14 @@ export class Cluster {
         timeoutMs = Math.max(1, timeoutMs - (performance.now() - startedAt));
       }
       const { headers, body } = await connection.call(method, frame, timeoutMs, options.signal);
-      this.#hasResponded = true;
+      this.#responder = address;
       options.onHeaders?.(headers);
       return decodeResponse(method, headers, body);
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error;
       failOver();
       // Once a handshake has succeeded, a failed one is more likely that node's fault than ours.
-      if (!this.#hasResponded && isTlsError(error.cause))
+      if (!this.#responder && isTlsError(error.cause))
         throw new AuthenticationError("TLS_FAILED", error.message, error);
       throw error;
     } finally {

@@ -29,9 +29,15 @@ export interface ClientOptions {
   env?: Readonly<Record<string, string | undefined>> | undefined;
 }
 
+export interface Tls {
+  context: SecureContext;
+  /** The context's source, because a context cannot be passed to another thread. */
+  pem: Record<"ca" | "cert" | "key", string | undefined>;
+}
+
 export interface Config {
   seeds: string[];
-  tls: SecureContext | undefined;
+  tls: Tls | undefined;
   clientId: string;
   timeoutMs: number;
   authorization(): string | undefined;
@@ -115,7 +121,7 @@ function readPem(what: string, path: string | undefined): string | undefined {
   return text;
 }
 
-function loadTls(scheme: string, options: ClientOptions): SecureContext | undefined {
+function loadTls(scheme: string, options: ClientOptions): Tls | undefined {
   const ca = readPem("the CA file", options.caFile ?? variable(options, "CA_FILE"));
   const cert = readPem("the certificate file", options.certFile ?? variable(options, "CERT_FILE"));
   const key = readPem("the key file", options.keyFile ?? variable(options, "KEY_FILE"));
@@ -124,7 +130,8 @@ function loadTls(scheme: string, options: ClientOptions): SecureContext | undefi
   if (scheme === "http")
     throw invalid("TLS files are configured, but http:// disables TLS; use https://");
   try {
-    return createSecureContext({ ca, cert, key });
+    const pem = { ca, cert, key };
+    return { context: createSecureContext(pem), pem };
   } catch (error) {
     throw invalid(`the TLS files are not valid: ${messageOf(error)}`, error);
   }

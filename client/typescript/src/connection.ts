@@ -22,6 +22,21 @@ interface RawResponse {
   body: Buffer;
 }
 
+export function urlOf(address: string, config: Config): string {
+  return `${config.tls ? "https" : "http"}://${address}`;
+}
+
+export function requestHeaders(method: string, config: Config): http2.OutgoingHttpHeaders {
+  return {
+    ":method": "POST",
+    ":path": `/highwater.v1.${method}`,
+    "content-type": "application/grpc",
+    te: "trailers",
+    "highwater-client-id": encodeURIComponent(config.clientId),
+    authorization: config.authorization(),
+  };
+}
+
 export class Connection {
   readonly #address: string;
   readonly #config: Config;
@@ -39,13 +54,14 @@ export class Connection {
     const host = address.slice(0, colon).replace(/^\[|\]$/g, "");
     const port = Number(address.slice(colon + 1));
     const servername = net.isIP(host) ? undefined : host;
-    this.#socket = config.tls
-      ? tls.connect({ host, port, servername, secureContext: config.tls, ALPNProtocols: ["h2"] })
+    const secureContext = config.tls?.context;
+    this.#socket = secureContext
+      ? tls.connect({ host, port, servername, secureContext, ALPNProtocols: ["h2"] })
       : net.connect({ host, port });
     this.#socket.on("error", (error) => (this.#error ??= error));
     // The timer of each call keeps the process alive, so an idle client does not.
     this.#socket.unref();
-    this.#session = http2.connect(`${config.tls ? "https" : "http"}://${address}`, {
+    this.#session = http2.connect(urlOf(address, config), {
       createConnection: () => this.#socket,
       maxSessionMemory: SESSION_MEGABYTES_MAX,
       settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
@@ -96,13 +112,8 @@ export class Connection {
     signal?: AbortSignal,
   ): Promise<RawResponse> {
     const stream = this.#session.request({
-      ":method": "POST",
-      ":path": `/highwater.v1.${method}`,
-      "content-type": "application/grpc",
-      te: "trailers",
+      ...requestHeaders(method, this.#config),
       "grpc-timeout": `${timeoutMs}m`,
-      "highwater-client-id": encodeURIComponent(this.#config.clientId),
-      authorization: this.#config.authorization(),
     });
     return new Promise((resolve, reject) => {
       const headers: http2.IncomingHttpHeaders = {};

@@ -1,6 +1,7 @@
 // A worker's flow control: how many jobs it takes, when they start, and how it shuts down.
 import { setImmediate as nextIteration, setTimeout as sleep } from "node:timers/promises";
 import { HighwaterError, UnavailableError } from "./errors";
+import { SettleAction } from "./generated/protocol";
 import { Job } from "./job";
 import { type Lock, Locks, type Outcome, RELEASE } from "./locks";
 import type { QueueSession } from "./session";
@@ -10,6 +11,14 @@ import { required } from "./wire";
 const PREFETCH_WINDOW_MS = 100;
 /** A job that has waited this long for a handler is released to other workers. */
 const WAITING_MS_MAX = 1000;
+/** How long a job that must run alone waits for the worker to become idle. */
+const DRAIN_MS_MAX = 1000;
+/** After that, the job returns this much later, and no other makes the worker wait meanwhile. */
+const DRAIN_BACKOFF_MS = 5000;
+/** Other jobs start once a job has run alone for this long, or for the lock's duration. */
+const ALONE_MS_MAX = 30_000;
+/** The worker fails once aborted handlers have held every slot for this long. */
+const STUCK_MS_MAX = 30_000;
 const UNCONFIRMED_MAX = 1000;
 /** After handlers have held the event loop for this long, I/O and timers run before the next one. */
 const TIME_SLICE_MS = 10;
@@ -23,7 +32,10 @@ interface Options {
   shutdownTimeoutMs: number;
   /** Never rejects. */
   handle(job: Job): Promise<Outcome>;
-  onError(error: unknown): void;
+  timeLimitMs(job: Job): number | undefined;
+  onError(error: unknown, job?: Job): void;
+  /** Receives the error with which `run` will reject. */
+  onFatal(error: unknown): void;
 }
 
 interface Waiting {
@@ -38,20 +50,27 @@ export class Dispatcher {
   readonly #locks: Locks;
   readonly #stopping = new AbortController();
   #waiting: Waiting[] = [];
-  #running = 0;
+  /** The jobs whose handlers have not returned. Each takes a slot, even after it was aborted. */
+  readonly #running = new Set<Lock>();
+  /** Since when aborted handlers have held every slot. */
+  #stuckSince: number | undefined;
+  #nextDrainAt = 0;
+  /** The times of the last two ticks. The event loop has read its sockets in between. */
+  #ticks: [number, number] = [0, 0];
   /** When the last `prefetch` finished jobs had started. */
   readonly #recentStarts: number[] = [];
   #sliceEndsAt: number | undefined;
   #ticker: NodeJS.Timeout | undefined;
   #shutdownTimer: NodeJS.Timeout | undefined;
   #failure: unknown;
+  #hasEnded = false;
   /** Resumes `run`, which is the only caller of `#until`. */
   #wake: (() => void) | undefined;
 
   constructor(session: QueueSession, options: Options) {
     this.#session = session;
     this.#options = options;
-    this.#locks = new Locks(session, {
+    this.#locks = new Locks(session, options.concurrency, {
       onSettled: () => this.#wake?.(),
       onError: options.onError,
       onFatal: (error) => this.#fail(error),
@@ -87,11 +106,15 @@ export class Dispatcher {
     // Stopping interrupts requests and their retries.
     const isInterruption =
       error instanceof UnavailableError || (error as Error).name === "AbortError";
-    if (!this.#isStopping || !isInterruption) this.#failure ??= error;
+    if (!this.#failure && (!this.#isStopping || !isInterruption)) {
+      this.#failure = error;
+      this.#options.onFatal(error);
+    }
     this.stop();
   }
 
   #end(): void {
+    this.#hasEnded = true;
     if (this.#locks.size > 0) {
       const message = `the shutdown timed out; ${this.#locks.size} unsettled jobs will be delivered again when their locks expire`;
       this.#options.onError(new HighwaterError("SHUTDOWN_TIMEOUT", message));
@@ -118,13 +141,31 @@ export class Dispatcher {
   #tick(): void {
     const delayMs = Math.min(Math.max(this.#session.renewalMs / 4, TICK_MS_MIN), TICK_MS_MAX);
     this.#ticker = setTimeout(() => this.#tick(), delayMs);
-    this.#locks.renew(performance.now());
+    const now = performance.now();
+    this.#ticks = [this.#ticks[1], now];
+    this.#locks.renew(now);
+    this.#failIfStuck(now);
     this.#releaseOverdue();
+  }
+
+  get #hasFreeSlot(): boolean {
+    return this.#running.size < this.#options.concurrency;
+  }
+
+  /** Only a restart frees the slot of a handler that ignores its signal. */
+  #failIfStuck(now: number): void {
+    if (this.#isStopping || this.#hasFreeSlot) return;
+    for (const lock of this.#running) if (!lock.isAborted) return;
+    this.#stuckSince ??= now;
+    if (now - this.#stuckSince < STUCK_MS_MAX) return;
+    const message = `every slot has been held for ${STUCK_MS_MAX / 1000} s by a handler that exceeded its time limit or lost its lock; restart the process, and make handlers stop when job.signal aborts`;
+    this.#locks.forgetLost();
+    this.#fail(new HighwaterError("HANDLERS_STUCK", message));
   }
 
   /** Returns the number of jobs to request. */
   #demand(): number {
-    const unfinished = this.#running + this.#waiting.length;
+    const unfinished = this.#running.size + this.#waiting.length;
     if (this.#locks.size - unfinished >= UNCONFIRMED_MAX) return 0;
     const since = performance.now() - PREFETCH_WINDOW_MS;
     return (
@@ -138,26 +179,56 @@ export class Dispatcher {
     await nextIteration();
     const count = this.#demand();
     if (this.#isStopping || count <= 0) return;
+    const requestedAt = performance.now();
     const { topic, messages, lockMs, mustDrain } = await this.#session.receive(
       count,
       this.#stopping.signal,
     );
-    const now = performance.now();
-    const received = messages.map((message) => {
-      const lock = this.#locks.add(required(message.receipt), lockMs, now);
-      return {
-        job: new Job(topic, message, lock),
-        lock,
-        startBy: mustDrain ? Infinity : now + WAITING_MS_MAX,
-      };
-    });
-    // A job that may crash the process must not take others with it.
-    if (mustDrain)
-      await this.#until(() => this.#isStopping || this.#locks.size === received.length);
+    // The response may have waited in its socket while handlers blocked the event loop.
+    const lockedAt = Math.max(requestedAt, this.#ticks[0]);
+    const receipts = messages.map((message) => required(message.receipt));
+    const startBy = mustDrain ? Infinity : performance.now() + WAITING_MS_MAX;
+    const received = this.#locks.add(receipts, lockMs, lockedAt).map((lock, index) => ({
+      job: new Job(topic, required(messages[index]), lock),
+      lock,
+      startBy,
+    }));
+    if (mustDrain) await this.#runAlone(received);
+    else this.#enqueue(received);
+  }
+
+  #enqueue(received: Waiting[]): void {
     this.#waiting.push(...received);
     this.#releaseOverdue();
     this.#startJobs();
-    if (mustDrain) await this.#until(() => this.#locks.size === 0);
+  }
+
+  /**
+   * Keeps a job that may crash the process from taking others with it. Both waits are bounded,
+   * because any handler can hang. Aborted handlers do not count: a crash costs their jobs nothing.
+   */
+  async #runAlone(received: Waiting[]): Promise<void> {
+    const isIdle = () =>
+      this.#hasFreeSlot &&
+      this.#locks.liveCount === received.filter(({ lock }) => !lock.isLost).length;
+    const mayDrain = performance.now() >= this.#nextDrainAt;
+    if (mayDrain) await this.#pauseUntil(isIdle, DRAIN_MS_MAX);
+    if (this.#isStopping || isIdle()) {
+      this.#enqueue(received);
+      const aloneMs = Math.min(this.#session.lockMs, ALONE_MS_MAX);
+      await this.#pauseUntil(() => this.#locks.liveCount === 0, aloneMs);
+      return;
+    }
+    if (mayDrain) this.#nextDrainAt = performance.now() + DRAIN_BACKOFF_MS;
+    // Without a delay, the broker would return the job in the next response.
+    for (const { lock } of received)
+      this.#locks.settle(lock, { ...RELEASE, delayMs: DRAIN_BACKOFF_MS });
+  }
+
+  /** Waits for `condition`, a shutdown, or the first tick after `timeoutMs`. */
+  #pauseUntil(condition: () => boolean, timeoutMs: number): Promise<void> {
+    const deadline = performance.now() + timeoutMs;
+    return this.#until(() => this.#isStopping || condition() || performance.now() >= deadline);
   }
 
   /** Releases a job that must not start any more, and returns whether it did. */
@@ -174,7 +245,7 @@ export class Dispatcher {
   }
 
   #startJobs(): void {
-    while (this.#running < this.#options.concurrency && this.#waiting.length > 0) {
+    while (this.#hasFreeSlot && this.#waiting.length > 0) {
       const now = performance.now();
       if (this.#sliceEndsAt === undefined) {
         this.#sliceEndsAt = now + TIME_SLICE_MS;
@@ -190,11 +261,29 @@ export class Dispatcher {
   }
 
   async #runJob({ job, lock }: Waiting, startedAt: number): Promise<void> {
-    this.#running++;
-    this.#locks.settle(lock, await this.#options.handle(job));
-    this.#running--;
+    this.#running.add(lock);
+    lock.onLost = (error) => this.#options.onError(error, job);
+    const limitMs = this.#options.timeLimitMs(job);
+    // The ticker keeps the process alive, and a hung handler must not do so after `run`.
+    const timer = limitMs && setTimeout(() => this.#timeOut(job, lock, limitMs), limitMs).unref();
+    const outcome = await this.#options.handle(job);
+    clearTimeout(timer);
+    // A handler that blocks the event loop returns before its timer can fire.
+    if (limitMs && performance.now() - startedAt > limitMs) this.#timeOut(job, lock, limitMs);
+    this.#locks.settle(lock, outcome);
+    this.#running.delete(lock);
+    this.#stuckSince = undefined;
     if (this.#recentStarts.push(startedAt) > this.#options.prefetch) this.#recentStarts.shift();
     this.#startJobs();
     this.#wake?.();
+  }
+
+  #timeOut(job: Job, lock: Lock, limitMs: number): void {
+    if (lock.outcome || this.#hasEnded) return;
+    const reason = `the handler exceeded its time limit of ${limitMs} ms`;
+    const error = new HighwaterError("TIME_LIMIT", reason);
+    this.#locks.settle(lock, { action: SettleAction.SETTLE_ACTION_RETRY, reason });
+    lock.abort(error);
+    this.#options.onError(error, job);
   }
 }

@@ -64,6 +64,20 @@ export class WrongOffsetError extends HighwaterError {
   readonly nextOffset = Number(this.metadata.next_offset);
 }
 
+// A minifier renames classes, but not the keys of an object.
+for (const [value, ErrorClass] of Object.entries({
+  HighwaterError,
+  UnavailableError,
+  NotFoundError,
+  AlreadyExistsError,
+  InvalidRequestError,
+  AuthenticationError,
+  PermissionDeniedError,
+  FencedError,
+  WrongOffsetError,
+}))
+  Object.defineProperty(ErrorClass, "name", { value });
+
 const CLASSES: Record<string | number, typeof HighwaterError> = {
   WRONG_OFFSET: WrongOffsetError,
   WRITER_FENCED: FencedError,

@@ -14,8 +14,8 @@ export {
   WrongOffsetError,
 } from "./errors";
 export { defineEvent, type EventType, type EventTypeOptions, type NewEvent } from "./events";
-export { type Job, Reject, Retry } from "./job";
+export { type Job, Postpone, Reject, Retry } from "./job";
 export type { Conditions, Fence, Published } from "./publisher";
 export type { ReceivedEvent } from "./received";
 export type { RecurringOptions, Schedule, ScheduleOptions } from "./schedules";
-export { type Handler, Worker, type WorkerOptions } from "./worker";
+export { type Handler, type HandlerOptions, Worker, type WorkerOptions } from "./worker";

@@ -1,11 +1,12 @@
 // What a handler receives, and what it can throw.
 import { checkKeys, toDelayMs } from "./checks";
+import { invalid } from "./errors";
 import type { QueueMessage } from "./generated/protocol";
 import type { Lock } from "./locks";
 import { ReceivedEvent } from "./received";
 import { required } from "./wire";
 
-const RETRY_DELAY_MS_MAX = 12 * 60 * 60 * 1000;
+const DELAY_MS_MAX = 12 * 60 * 60 * 1000;
 
 /** One delivery of an event to a worker. */
 export class Job extends ReceivedEvent {
@@ -20,7 +21,7 @@ export class Job extends ReceivedEvent {
     this.#lock = lock;
   }
 
-  /** Aborts once another worker may get the job: its lock is lost, or the shutdown has timed out. */
+  /** Aborts at the time limit, if the job's lock is lost, or if the shutdown has timed out. */
   get signal(): AbortSignal {
     return this.#lock.signal;
   }
@@ -34,7 +35,21 @@ export class Retry extends Error {
   constructor(reason: string, options: { delayMs?: number; cause?: unknown } = {}) {
     super(reason, options);
     checkKeys("the retry's options", options, ["delayMs", "cause"]);
-    this.delayMs = toDelayMs(options.delayMs, RETRY_DELAY_MS_MAX);
+    this.delayMs = toDelayMs(options.delayMs, DELAY_MS_MAX);
+  }
+}
+
+/** Returns a job to the queue for up to 12 hours, without counting a failure. */
+export class Postpone extends Error {
+  override readonly name = "Postpone";
+  readonly delayMs: number;
+
+  constructor(options: { delayMs: number }) {
+    super("the job is postponed");
+    checkKeys("the postponement's options", options, ["delayMs"]);
+    const delayMs = toDelayMs(options.delayMs, DELAY_MS_MAX);
+    if (delayMs === undefined) throw invalid("Postpone needs delayMs");
+    this.delayMs = delayMs;
   }
 }
 

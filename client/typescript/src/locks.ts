@@ -3,8 +3,14 @@
 import { setImmediate as nextIteration, setTimeout as sleep } from "node:timers/promises";
 import type { CallOptions } from "./cluster";
 import { HighwaterError, toError, UnavailableError } from "./errors";
-import { type QueueReceipt, SettleAction, type Settlement } from "./generated/protocol";
+import {
+  type QueueReceipt,
+  SettleAction,
+  type Settlement,
+  type SettlementFailure,
+} from "./generated/protocol";
 import type { QueueSession } from "./session";
+import { Standby } from "./standby";
 import { type Init, required } from "./wire";
 
 const OUTCOMES_PER_REQUEST_MAX = 1000;
@@ -12,6 +18,8 @@ const RESEND_DELAY_MS = 100;
 /** The bounds of the time after which a renewal is also sent to the next node. */
 const HEDGE_MS_MIN = 250;
 const HEDGE_MS_MAX = 5000;
+/** A shorter pause of the event loop is ordinary jitter. */
+const STANDBY_INTERVAL_MS_MIN = 50;
 
 export interface Outcome {
   action: SettleAction;
@@ -31,6 +39,9 @@ export class Lock {
   renewedAt = 0;
   /** Set once the job has ended. */
   outcome: Outcome | undefined;
+  /** Whether the lock was lost before the job had an outcome. */
+  isLost = false;
+  onLost: ((error: HighwaterError) => void) | undefined;
   /** Created on demand, because it costs more than a short job. */
   #controller: AbortController | undefined;
 
@@ -47,20 +58,28 @@ export class Lock {
     return (this.#controller ??= new AbortController()).signal;
   }
 
-  get isLost(): boolean {
+  /** Whether the job's handler should have stopped. */
+  get isAborted(): boolean {
     return this.#controller?.signal.aborted ?? false;
   }
 
+  abort(reason: HighwaterError): void {
+    (this.#controller ??= new AbortController()).abort(reason);
+  }
+
   lose(why: string): void {
-    if (!this.outcome && !this.isLost)
-      (this.#controller ??= new AbortController()).abort(new HighwaterError("LOCK_LOST", why));
+    if (this.outcome || this.isLost) return;
+    this.isLost = true;
+    const error = new HighwaterError("LOCK_LOST", `the job's lock is lost: ${why}`);
+    this.abort(error);
+    this.onLost?.(error);
   }
 }
 
 interface Listener {
   /** Outcomes were confirmed, or given up. */
   onSettled(): void;
-  /** The broker rejected one outcome. */
+  /** The broker rejected one outcome, or the standby thread failed. */
   onError(error: HighwaterError): void;
   /** The worker cannot continue. */
   onFatal(error: unknown): void;
@@ -68,13 +87,17 @@ interface Listener {
 
 export class Locks {
   readonly #session: QueueSession;
+  readonly #concurrency: number;
   readonly #listener: Listener;
   readonly #held = new Set<Lock>();
   readonly #unsent: Lock[] = [];
   #isSending = false;
+  /** Started with the first job. */
+  #standby: Standby<Lock[]> | undefined;
 
-  constructor(session: QueueSession, listener: Listener) {
+  constructor(session: QueueSession, concurrency: number, listener: Listener) {
     this.#session = session;
+    this.#concurrency = concurrency;
     this.#listener = listener;
   }
 
@@ -83,14 +106,23 @@ export class Locks {
     return this.#held.size;
   }
 
-  add(receipt: QueueReceipt, lockMs: number, now: number): Lock {
-    const lock = new Lock(receipt, now + this.#session.renewalMs, now + lockMs);
-    this.#held.add(lock);
-    return lock;
+  /** The number of those jobs that a crash would cost a delivery. */
+  get liveCount(): number {
+    let count = 0;
+    for (const lock of this.#held) if (!lock.isLost) count++;
+    return count;
+  }
+
+  add(receipts: QueueReceipt[], lockMs: number, lockedAt: number): Lock[] {
+    const renewAt = lockedAt + this.#session.renewalMs;
+    const locks = receipts.map((receipt) => new Lock(receipt, renewAt, lockedAt + lockMs));
+    for (const lock of locks) this.#held.add(lock);
+    this.#planStandby(locks);
+    return locks;
   }
 
   settle(lock: Lock, outcome: Outcome): void {
-    if (!this.#held.has(lock)) return;
+    if (lock.outcome || !this.#held.has(lock)) return;
     lock.outcome = outcome;
     this.#unsent.push(lock);
     if (!this.#isSending) void this.#sendOutcomes();
@@ -98,44 +130,73 @@ export class Locks {
 
   /** Starts the renewals that are due, and marks the locks that have expired. */
   renew(now: number): void {
+    for (const { locks, sentAt, failures } of this.#standby?.reset() ?? [])
+      this.#recordRenewal(locks, sentAt, errorsByLock(locks, failures));
+    this.#planStandby([...this.#held].filter((lock) => lock.renewAt !== Infinity));
     const due = [];
     for (const lock of this.#held) {
-      if (now >= lock.expiresAt) lock.lose("the job's lock could not be renewed in time");
+      if (now >= lock.expiresAt) lock.lose("it could not be renewed in time");
       if (now >= lock.renewAt) due.push(lock);
     }
     if (due.length > 0) void this.#extend(due, now);
   }
 
+  /** Stops waiting for the outcomes of jobs that have lost their locks. */
+  forgetLost(): void {
+    for (const lock of this.#held) if (lock.isLost) this.#held.delete(lock);
+  }
+
   /** Lets all locks expire. Releasing them would start jobs elsewhere that still run here. */
   abandon(): void {
-    for (const lock of this.#held) lock.lose("the worker has stopped");
+    for (const lock of this.#held) {
+      // The caller reports them together.
+      lock.onLost = undefined;
+      lock.lose("the worker has stopped");
+    }
     this.#held.clear();
     this.#unsent.length = 0;
+    this.#standby?.close();
+  }
+
+  #planStandby(locks: Lock[]): void {
+    if (locks.length === 0) return;
+    const { lockMs, renewalMs } = this.#session;
+    this.#standby ??= new Standby(this.#listener.onError);
+    this.#standby.add(locks, {
+      ...this.#session.prepare([{ ...EXTEND, receipts: locks.map((lock) => lock.receipt) }]),
+      intervalMs: Math.max(renewalMs / 2, STANDBY_INTERVAL_MS_MIN),
+      // Each handler may block for half of the lock.
+      durationMs: (Math.min(this.#concurrency, this.#held.size) * lockMs) / 2,
+    });
   }
 
   async #extend(locks: Lock[], sentAt: number): Promise<void> {
-    const { lockMs, renewalMs } = this.#session;
+    const { renewalMs } = this.#session;
     // The node may be frozen or only slow, so the next renewal goes to another without cancelling this.
     const hedgeMs = Math.min(Math.max(renewalMs, HEDGE_MS_MIN), HEDGE_MS_MAX);
     const options = { failoverMs: hedgeMs / 2, deadline: sentAt + 3 * hedgeMs };
     for (const lock of locks) lock.renewAt = sentAt + hedgeMs;
     try {
-      const failures = await this.#send(locks, () => EXTEND, options);
-      for (const lock of locks) {
-        const error = failures.get(lock);
-        if (error?.retriable) {
-          lock.renewAt = sentAt;
-        } else if (error) {
-          lock.renewAt = Infinity;
-          lock.lose(error.message);
-        } else if (sentAt > lock.renewedAt) {
-          lock.renewedAt = sentAt;
-          lock.renewAt = sentAt + renewalMs;
-          lock.expiresAt = sentAt + lockMs;
-        }
-      }
+      this.#recordRenewal(locks, sentAt, await this.#send(locks, () => EXTEND, options));
     } catch (error) {
       if (!(error instanceof UnavailableError)) this.#listener.onFatal(error);
+    }
+  }
+
+  #recordRenewal(locks: Lock[], sentAt: number, errors: Map<Lock, HighwaterError>): void {
+    const { lockMs, renewalMs } = this.#session;
+    for (const lock of locks) {
+      const error = errors.get(lock);
+      if (error?.retriable) {
+        lock.renewAt = sentAt;
+      } else if (error) {
+        lock.renewAt = Infinity;
+        lock.lose(error.message);
+      } else if (sentAt > lock.renewedAt) {
+        lock.renewedAt = sentAt;
+        lock.renewAt = sentAt + renewalMs;
+        lock.expiresAt = sentAt + lockMs;
+      }
     }
   }
 
@@ -156,7 +217,11 @@ export class Locks {
           continue;
         }
         this.#held.delete(lock);
-        if (error && lock.outcome === ACKNOWLEDGE) this.#listener.onError(error);
+        // Other outcomes are also rejected if they are repeated, which is harmless.
+        const isLoss =
+          lock.outcome === ACKNOWLEDGE ||
+          (lock.outcome !== RELEASE && performance.now() >= lock.expiresAt);
+        if (error && isLoss && !lock.isLost) this.#listener.onError(error);
       }
       this.#listener.onSettled();
       if (mustResend) await sleep(RESEND_DELAY_MS);
@@ -180,17 +245,20 @@ export class Locks {
       ...outcome,
       receipts,
     }));
-    const failures = await this.#session.acknowledge(settlements, options);
-    const errors = new Map<Lock, HighwaterError>();
-    if (failures.length === 0) return errors;
-    const byReceipt = new Map(locks.map((lock) => [identify(lock.receipt), lock]));
-    for (const failure of failures) {
-      const error = toError(required(failure.error));
-      for (const receipt of failure.receipts)
-        errors.set(required(byReceipt.get(identify(receipt))), error);
-    }
-    return errors;
+    return errorsByLock(locks, await this.#session.acknowledge(settlements, options));
   }
+}
+
+function errorsByLock(locks: Lock[], failures: SettlementFailure[]): Map<Lock, HighwaterError> {
+  const errors = new Map<Lock, HighwaterError>();
+  if (failures.length === 0) return errors;
+  const byReceipt = new Map(locks.map((lock) => [identify(lock.receipt), lock]));
+  for (const failure of failures) {
+    const error = toError(required(failure.error));
+    for (const receipt of failure.receipts)
+      errors.set(required(byReceipt.get(identify(receipt))), error);
+  }
+  return errors;
 }
 
 function identify({ partition, offset, deliveryId, generation }: QueueReceipt): string {

@@ -1,10 +1,10 @@
 // A worker's requests to its queue. They are retried for as long as the worker runs.
 import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
-import type { CallOptions, Cluster } from "./cluster";
+import type { CallOptions, Cluster, Endpoint } from "./cluster";
 import type { HighwaterError } from "./errors";
 import type { Int64, QueueMessage, Settlement, SettlementFailure } from "./generated/protocol";
-import { type Init, required, toNumber } from "./wire";
+import { encodeRequest, type Init, required, toNumber } from "./wire";
 
 /** Short, because a shutdown waits for the response: cancelling could strand locked jobs. */
 const RECEIVE_WAIT_MS = 1000;
@@ -101,6 +101,13 @@ export class QueueSession {
       ...options,
     });
     return response.failures;
+  }
+
+  /** Encodes the request of `acknowledge`, for another thread to send. */
+  prepare(settlements: Init<Settlement>[]): { endpoint: Endpoint; frame: Buffer } {
+    const method = "QueueService/Acknowledge";
+    const request = { queue: this.#queue, queueId: this.#queueId, settlements };
+    return { endpoint: this.#cluster.endpoint(method), frame: encodeRequest(method, request) };
   }
 
   /** Cancels every request. */

@@ -1,6 +1,6 @@
 // Passes W3C trace context from a job to the events that its handler publishes.
 import { AsyncLocalStorage } from "node:async_hooks";
-import type * as OpenTelemetry from "@opentelemetry/api";
+import { loadOpenTelemetry } from "./opentelemetry.cjs";
 
 export interface TraceContext {
   traceparent?: string;
@@ -11,15 +11,6 @@ const TRACEPARENT = /^(?!ff)[\da-f]{2}-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}
 
 const jobTrace = new AsyncLocalStorage<TraceContext>();
 const otel = loadOpenTelemetry();
-
-function loadOpenTelemetry(): typeof OpenTelemetry | undefined {
-  try {
-    // eslint-disable-next-line @typescript-eslint/no-require-imports -- an optional peer dependency
-    return require("@opentelemetry/api") as typeof OpenTelemetry;
-  } catch {
-    return undefined;
-  }
-}
 
 /** Returns the context of OpenTelemetry's active span, or else that of the running job. */
 export function currentTrace(): TraceContext | undefined {

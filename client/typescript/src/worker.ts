@@ -3,10 +3,10 @@ import { types } from "node:util";
 import { checkInteger, checkKeys, checkText, messageOf, TIMER_MS_MAX } from "./checks";
 import type { Client } from "./client";
 import { Dispatcher } from "./dispatcher";
-import { HighwaterError, invalid, InvalidRequestError } from "./errors";
+import { hasReason, HighwaterError, invalid, InvalidRequestError } from "./errors";
 import { type EventType, validate } from "./events";
 import { SettleAction } from "./generated/protocol";
-import { type Job, Reject, Retry } from "./job";
+import { type Job, Postpone, Reject, Retry } from "./job";
 import { ACKNOWLEDGE, type Outcome, RELEASE } from "./locks";
 import { QueueSession } from "./session";
 import { withTrace } from "./trace";
@@ -19,25 +19,33 @@ const REASON_LENGTH_MAX = 1024;
 const REPEATED_SIGNAL_MS = 1000;
 const POSTPONE: Outcome = { ...RELEASE, delayMs: 5000 };
 
-/** Returning acknowledges the job. Throwing retries it, unless the error is a `Reject`. */
+/** Returning acknowledges the job. Throwing retries it, except for `Reject` and `Postpone`. */
 export type Handler<T> = (data: T, job: Job) => unknown;
+
+export interface HandlerOptions {
+  /** Replaces the worker's `timeLimitMs` for this handler. */
+  timeLimitMs?: number;
+}
 
 export interface WorkerOptions {
   /** The most handlers that run at once. Default: 10. */
   concurrency?: number;
   /** The most jobs that wait for a handler. Slow handlers prefetch none. Default: 100. */
   prefetch?: number;
+  /** After this long, a handler's job fails and `job.signal` aborts. Default: no limit. */
+  timeLimitMs?: number;
   /** How long running jobs may take once the worker is stopping. Default: 25,000. */
   shutdownTimeoutMs?: number;
   /** The process signals that stop the worker. Default: SIGTERM and SIGINT. */
   signals?: readonly NodeJS.Signals[];
-  /** Receives the errors of jobs, and those that the worker survives. Default: `console.error`. */
+  /** Receives the errors of jobs, lost locks, and the worker's own errors. Default: `console.error`. */
   onError?: (error: unknown, job?: Job) => void;
 }
 
 interface Registration {
   decode(job: Job): unknown;
   handler: Handler<never>;
+  options: HandlerOptions;
 }
 
 /** Handles the jobs of one queue, each at least once. */
@@ -55,6 +63,7 @@ export class Worker {
     checkKeys("the worker's options", options, [
       "concurrency",
       "prefetch",
+      "timeLimitMs",
       "shutdownTimeoutMs",
       "signals",
       "onError",
@@ -63,7 +72,8 @@ export class Worker {
     checkInteger("concurrency", concurrency, 1, CONCURRENCY_MAX);
     checkInteger("prefetch", prefetch, 0, PREFETCH_MAX);
     checkInteger("shutdownTimeoutMs", shutdownTimeoutMs, 0, TIMER_MS_MAX);
-    const onError = (error: unknown) => this.#report(error);
+    checkInteger("timeLimitMs", options.timeLimitMs, 1, TIMER_MS_MAX);
+    const onError = (error: unknown, job?: Job) => this.#report(error, job);
     this.#queue = queue;
     this.#options = options;
     this.#session = new QueueSession(client.cluster, queue, onError);
@@ -72,37 +82,53 @@ export class Worker {
       prefetch,
       shutdownTimeoutMs,
       onError,
+      onFatal: (error) => this.#report(error, undefined, ", the worker is stopping"),
       handle: (job) => this.#handle(job),
+      timeLimitMs: (job) => this.#find(job)?.options.timeLimitMs ?? options.timeLimitMs,
     });
   }
 
   /** Handles the events of a type. An event whose data is not valid is rejected. */
-  on<Input, Output>(type: EventType<Input, Output>, handler: Handler<Output>): this;
+  on<Input, Output>(
+    type: EventType<Input, Output>,
+    handler: Handler<Output>,
+    options?: HandlerOptions,
+  ): this;
   /** Handles the events with exactly this CloudEvents type. The handler receives `job.data()`. */
-  on(type: string, handler: Handler<unknown>): this;
-  on(type: EventType<unknown> | string, handler: Handler<never>): this {
+  on(type: string, handler: Handler<unknown>, options?: HandlerOptions): this;
+  on(
+    type: EventType<unknown> | string,
+    handler: Handler<never>,
+    options: HandlerOptions = {},
+  ): this {
     const name = typeof type === "function" ? type.type : type;
     checkText("an event type", name);
     const decode = (job: Job) => {
       if (typeof type === "string") return job.data();
       return type.schema ? validate(type.schema, job.json()) : job.json();
     };
-    return this.#register(name, { decode, handler });
+    return this.#register(name, { decode, handler, options });
   }
 
   /** Handles the events that no other handler takes, including those without a type. */
-  otherwise(handler: (job: Job) => unknown): this {
-    return this.#register(undefined, { decode: (job) => job, handler });
+  otherwise(handler: (job: Job) => unknown, options: HandlerOptions = {}): this {
+    return this.#register(undefined, { decode: (job) => job, handler, options });
   }
 
   /**
    * Handles jobs until `stop` or a signal. It waits out outages, and rejects only after an error that
-   * a retry cannot fix, such as a deleted queue or a revoked key.
+   * a retry cannot fix, such as a deleted queue, a revoked key or a hung handler in every slot.
    */
   async run(): Promise<void> {
-    if (this.#run) throw invalid("a worker can run only once");
-    if (this.#registrations.size === 0)
-      throw invalid("the worker has no handler: call on or otherwise first");
+    if (this.#run || this.#registrations.size === 0) {
+      const error = invalid(
+        this.#run
+          ? "a worker can run only once"
+          : "the worker has no handler: call on or otherwise first",
+      );
+      this.#report(error);
+      throw error;
+    }
     const { signals = ["SIGTERM", "SIGINT"] } = this.#options;
     const stop = (signal: NodeJS.Signals) => {
       this.#dispatcher.stop();
@@ -133,14 +159,20 @@ export class Worker {
     // Its jobs would be acknowledged without running.
     if (types.isGeneratorFunction(registration.handler))
       throw invalid("a handler cannot be a generator");
+    checkKeys("the handler's options", registration.options, ["timeLimitMs"]);
+    checkInteger("timeLimitMs", registration.options.timeLimitMs, 1, TIMER_MS_MAX);
     if (this.#registrations.has(type))
       throw invalid(`the worker already has a handler for ${type ?? "other events"}`);
     this.#registrations.set(type, registration);
     return this;
   }
 
+  #find(job: Job): Registration | undefined {
+    return this.#registrations.get(job.type) ?? this.#registrations.get(undefined);
+  }
+
   async #handle(job: Job): Promise<Outcome> {
-    const registration = this.#registrations.get(job.type) ?? this.#registrations.get(undefined);
+    const registration = this.#find(job);
     if (!registration) {
       const events =
         job.type === undefined ? "without a type" : `of type ${JSON.stringify(job.type)}`;
@@ -164,6 +196,7 @@ export class Worker {
       );
       return ACKNOWLEDGE;
     } catch (error) {
+      if (error instanceof Postpone) return { ...RELEASE, delayMs: error.delayMs };
       return this.#fail(
         job,
         error,
@@ -173,7 +206,7 @@ export class Worker {
   }
 
   #fail(job: Job, error: unknown, isFinal: boolean): Outcome {
-    this.#report(error, job);
+    if (!followsAbort(job, error)) this.#report(error, job);
     return {
       action: isFinal ? SettleAction.SETTLE_ACTION_REJECT : SettleAction.SETTLE_ACTION_RETRY,
       reason: messageOf(error).slice(0, REASON_LENGTH_MAX).toWellFormed(),
@@ -181,11 +214,11 @@ export class Worker {
     };
   }
 
-  #report(error: unknown, job?: Job): void {
+  #report(error: unknown, job?: Job, context = ""): void {
     const log = (thrown: unknown) => {
       const where = job
         ? `, job ${job.partition}@${job.offset}, delivery ${job.deliveryCount}`
-        : "";
+        : context;
       const isExpected =
         thrown instanceof HighwaterError || thrown instanceof Retry || thrown instanceof Reject;
       console.error(
@@ -198,4 +231,13 @@ export class Worker {
     // A callback that throws or rejects must not cost a job its outcome.
     new Promise((resolve) => resolve((this.#options.onError ?? log)(error, job))).catch(log);
   }
+}
+
+/** Returns whether a handler's error adds nothing to the abort of its job, which was reported. */
+function followsAbort({ signal }: Job, error: unknown): boolean {
+  if (!signal.aborted) return false;
+  const cause = (error as Error | null | undefined)?.cause;
+  return (
+    error === signal.reason || cause === signal.reason || hasReason(signal.reason, "TIME_LIMIT")
+  );
 }

@@ -12,9 +12,10 @@ type Direction = "in" | "out";
 const root = resolve(__dirname, "..");
 const manifest = JSON.parse(readFileSync(`${root}/package.json`, "utf8")) as {
   name: string;
-  exports: Record<string, string>;
+  exports: Record<string, string | { default: string }>;
 };
 const entryPoints = Object.entries(manifest.exports)
+  .map(([path, target]) => [path, typeof target === "string" ? target : target.default] as const)
   .filter(([, file]) => file.endsWith(".js"))
   .map(([path, file]) => ({
     name: manifest.name + path.slice(1),

@@ -10,6 +10,7 @@ import {
   defineEvent,
   type HighwaterError,
   type Job,
+  Postpone,
   Reject,
   Retry,
   Worker,
@@ -61,6 +62,17 @@ async function counts(queue: string): Promise<Record<string, number>> {
   return JSON.parse(await cli(broker.servers, ["queue", "describe", queue, "-o", "json"]))
     .partitions[0];
 }
+
+/** Creates a queue with a job whose lock expires twice, so that it must run alone. */
+async function fillWithCrashingJob(queue: string): Promise<void> {
+  await fillQueue(client, queue, 1, { lock: "100ms", backoff: "1ms" });
+  for (let crashes = 0; crashes < 2; crashes++) {
+    const url = `${broker.url}/v1/queues/${queue}/receive?wait=30s`;
+    await (await fetch(url, { method: "POST" })).text();
+  }
+}
+
+const hang = () => new Promise(() => undefined);
 
 describe("worker", { concurrency: 6 }, () => {
   before(async () => {
@@ -241,12 +253,7 @@ describe("worker", { concurrency: 6 }, () => {
   });
 
   test("crashing_job", async () => {
-    await fillQueue(client, "crashing", 1, { lock: "100ms", backoff: "1ms" });
-    for (let crashes = 0; crashes < 2; crashes++) {
-      await (
-        await fetch(`${broker.url}/v1/queues/crashing/receive?wait=30s`, { method: "POST" })
-      ).text();
-    }
+    await fillWithCrashingJob("crashing");
     await cli(broker.servers, ["queue", "alter", "crashing", "--lock", "30s"]);
     await client.publishMany(
       "crashing",
@@ -264,6 +271,113 @@ describe("worker", { concurrency: 6 }, () => {
     });
     await runUntil(worker, () => finished === 21);
     assert(!hadCompany);
+  });
+
+  test("hung_job: a job that must run alone does not wait for a hung handler", async () => {
+    await fillWithCrashingJob("hung");
+    await cli(broker.servers, ["queue", "alter", "hung", "--lock", "30s"]);
+    // The test holds that job until the worker is busy.
+    const holder = newWorker("hung", { concurrency: 1 });
+    const started: number[] = [];
+    let isHeld = false;
+    let isDone = false;
+    holder.otherwise(async () => {
+      isHeld = true;
+      void holder.stop();
+      await until(() => started.length > 0);
+      throw new Postpone({ delayMs: 0 });
+    });
+    const released = holder.run();
+    await until(() => isHeld);
+    await client.publish("hung", { value: "hangs" });
+    const worker = newWorker("hung").otherwise(async ({ offset }) => {
+      started.push(offset);
+      if (offset === 1) await until(() => isDone);
+    });
+    await runUntil(worker, async () => {
+      await released;
+      await until(async () => (await counts("hung")).delayed === 1);
+      await client.publish("hung", { value: "next" });
+      await until(() => started.length > 1);
+      void worker.stop();
+      return (isDone = true);
+    });
+    assert.deepEqual(started, [1, 2]);
+    assert.equal((await take("hung", 1))[0]?.deliveryCount, 3);
+  });
+
+  test("hung_job: a job that hangs while it runs alone does not stop the others", async () => {
+    await fillWithCrashingJob("hung-alone");
+    await cli(broker.servers, ["queue", "alter", "hung-alone", "--lock", "2s"]);
+    let hasOtherRun = false;
+    const worker = newWorker("hung-alone").otherwise(async ({ offset }) => {
+      if (offset > 0) return (hasOtherRun = true);
+      await client.publish("hung-alone", { value: "next" });
+      return until(() => hasOtherRun);
+    });
+    await runUntil(worker, () => hasOtherRun);
+  });
+
+  test("hung_job: each lost lock is reported once", async () => {
+    await fillQueue(client, "expiring", 1, { lock: "1s", lockMax: "1s", maxDeliveries: 100 });
+    const jobs: Job[] = [];
+    const reports: string[] = [];
+    const worker = newWorker("expiring", {
+      concurrency: 3,
+      shutdownTimeoutMs: 0,
+      onError: (error, job) =>
+        job && reports.push(`${jobs.indexOf(job)} ${(error as HighwaterError).reason}`),
+    });
+    // The third delivery must run alone, beside the handlers of the first two.
+    await runUntil(
+      worker.otherwise((job) => jobs.push(job) && hang()),
+      () => reports.length >= 3,
+    );
+    assert.deepEqual(reports.sort(), ["0 LOCK_LOST", "1 LOCK_LOST", "2 LOCK_LOST"]);
+  });
+
+  test("time_limit", async () => {
+    await fillQueue(client, "timed", 1, { maxDeliveries: 1 });
+    await client.publishMany("timed", [
+      { type: "returns", value: 1 },
+      { type: "throws", value: 2 },
+      { type: "patient", value: 3 },
+    ]);
+    const reasons: string[] = [];
+    const worker = newWorker("timed", {
+      timeLimitMs: 20,
+      onError: (error, job) => job && reasons.push((error as HighwaterError).reason),
+    })
+      .on("returns", (_, { signal }) => once(signal, "abort"))
+      .on("throws", (_, { signal }) => once(signal, "abort").then(() => assert.fail("too late")))
+      .on("patient", () => sleep(100), { timeLimitMs: 3_600_000 })
+      .otherwise(hang, { timeLimitMs: 30 });
+    await runUntil(worker, async () => (await counts("timed")).finished === 4);
+    const letters = await readFirst(client, "timed.dead-letter", 3);
+    assert.deepEqual(
+      letters.map((letter) => letter.header("dead-letter-reason")).sort(),
+      [20, 20, 30].map((ms) => `the handler exceeded its time limit of ${ms} ms`),
+    );
+    assert.deepEqual(reasons, ["TIME_LIMIT", "TIME_LIMIT", "TIME_LIMIT"]);
+    const invalid = { name: "InvalidRequestError" };
+    assert.throws(() => newWorker("timed", { timeLimitMs: 0 }), invalid);
+    assert.throws(() => newWorker("timed").otherwise(hang, { timeLimitMs: NaN }), invalid);
+  });
+
+  test("postpone", async () => {
+    await fillQueue(client, "waiting", 2, { maxDeliveries: 2 });
+    const deliveries: number[] = [];
+    const errors: unknown[] = [];
+    const worker = newWorker("waiting", { onError: (error, job) => job && errors.push(error) });
+    worker.otherwise(({ offset, deliveryCount }) => {
+      if (offset === 1) throw new Postpone({ delayMs: 3_600_000 });
+      if (deliveries.push(deliveryCount) < 5) throw new Postpone({ delayMs: 1 });
+    });
+    await runUntil(worker, () => deliveries.length === 5);
+    const { finished, delayed } = await counts("waiting");
+    assert.deepEqual([deliveries, errors, finished, delayed], [[1, 1, 1, 1, 1], [], 1, 1]);
+    for (const delayMs of [-1, 13 * 3_600_000, undefined as never])
+      assert.throws(() => new Postpone({ delayMs }), { name: "InvalidRequestError" });
   });
 
   test("bounded_prefetch", async () => {
@@ -308,10 +422,13 @@ describe("worker", { concurrency: 6 }, () => {
 
   test("a worker fails when its queue is deleted", async () => {
     await fillQueue(client, "deleted", 1);
-    const worker = newWorker("deleted").otherwise(() =>
+    const reasons: string[] = [];
+    const onError = (error: unknown) => reasons.push((error as HighwaterError).reason);
+    const worker = newWorker("deleted", { onError }).otherwise(() =>
       cli(broker.servers, ["queue", "delete", "deleted", "--yes"]),
     );
     await assert.rejects(worker.run(), { reason: "UNKNOWN_QUEUE" });
+    assert.equal(reasons.filter((reason) => reason === "UNKNOWN_QUEUE").length, 1);
   });
 });
 

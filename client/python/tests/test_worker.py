@@ -5,6 +5,7 @@ import time
 from datetime import UTC, datetime
 from itertools import islice
 from queue import Queue
+from types import SimpleNamespace
 from uuid import UUID, uuid4
 
 import pytest
@@ -30,6 +31,10 @@ def take(client, queue, count):
         taken = [jobs.get(timeout=TIMEOUT_S) for _ in range(count)]
     assert jobs.empty()
     return sorted(taken, key=lambda job: job.offset)
+
+
+def logged(caplog, text):
+    return sum(text in message for message in caplog.messages)
 
 
 def dead_letter_reasons(client, queue, count):
@@ -183,13 +188,19 @@ def test_lock_renewal_while_a_thread_and_the_event_loop_block(broker, client, na
     assert not list(client.read(f"{name}.dead-letter"))
 
 
-def test_lost_lock(client, name):
+def test_lost_lock(client, name, caplog):
     client.declare_queue(name, name, lock="500ms", lock_max="500ms", backoff="10ms")
     client.publish(name, "")
     worker, noticed = hw.Worker(client, name, concurrency=1), Queue()
-    worker.otherwise(lambda job: noticed.put(until(lambda: job.lock_lost)))
+
+    @worker.otherwise
+    def handle(job):
+        worker.stop()
+        noticed.put(until(lambda: job.lock_lost and logged(caplog, "lost the lock")))
+
     with running(worker):
         assert noticed.get(timeout=TIMEOUT_S)
+    assert logged(caplog, "lost the lock") == 1 + noticed.qsize()
 
 
 def test_acknowledgement_is_repeated_after_a_lost_response(broker, client, name):
@@ -204,14 +215,19 @@ def test_acknowledgement_is_repeated_after_a_lost_response(broker, client, name)
     assert not losses
 
 
-def test_crashing_job(broker, client, name):
+def declare_queue_with_suspect(broker, client, name, lock="30s"):
+    """Leaves a job at offset 0 that has lost two workers."""
     client.declare_queue(name, name, lock="100ms", backoff="10ms")
     client.publish(name, "suspect")
     request = pb.QueueServiceReceiveRequest(queue=name, wait_ms_max=1000)
     for _ in range(2):
         until(lambda: client._transport.call(_session._RECEIVE, request).messages)
     until(lambda: counts(broker, name)["ready"] == 1)
-    cli(broker.servers, "queue", "alter", name, "--lock=30s")
+    cli(broker.servers, "queue", "alter", name, f"--lock={lock}")
+
+
+def test_crashing_job(broker, client, name):
+    declare_queue_with_suspect(broker, client, name)
     client.publish_many(name, ["other"] * 5)
     worker, log = hw.Worker(client, name), []
 
@@ -226,6 +242,145 @@ def test_crashing_job(broker, client, name):
     before = log[: log.index(0)]
     assert all(before.count(it) == 2 for it in before)
     assert log[len(before) + 1] == 0
+
+
+def test_hung_job_that_runs_alone_does_not_stop_the_others(broker, client, name):
+    declare_queue_with_suspect(broker, client, name, lock="1s")
+    worker, started, proceed = hw.Worker(client, name), Queue(), threading.Event()
+
+    @worker.otherwise
+    def handle(job):
+        started.put(job.value)
+        proceed.wait()
+
+    with running(worker):
+        assert started.get(timeout=TIMEOUT_S) == b"suspect"
+        client.publish(name, "other")
+        until(lambda: started.get(timeout=TIMEOUT_S) == b"other")
+        proceed.set()
+
+
+def test_hung_job_makes_the_worker_release_a_suspect(broker, client, name, monkeypatch):
+    release = _session._RELEASE_SUSPECT._replace(delay_ms=100)
+    monkeypatch.setattr(_session, "_RELEASE_SUSPECT", release)
+    monkeypatch.setattr(_session, "_WAITING_S_MAX", 0.1)
+    declare_queue_with_suspect(broker, client, name)
+    # The test holds the suspect until the other job hangs.
+    request = pb.QueueServiceReceiveRequest(queue=name)
+    (suspect,) = until(lambda: client._transport.call(_session._RECEIVE, request).messages)
+    worker, started, proceed = hw.Worker(client, name), Queue(), threading.Event()
+
+    @worker.otherwise
+    def handle(job):
+        started.put((job.value, job.delivery_count))
+        if job.value == b"hangs":
+            proceed.wait()
+
+    with running(worker):
+        client.publish(name, "hangs")
+        assert started.get(timeout=TIMEOUT_S) == (b"hangs", 1)
+        settle = pb.QueueServiceAcknowledgeRequest(queue=name, queue_id=worker._session.queue.id)
+        settle.settlements.add(action=pb.SETTLE_ACTION_RELEASE, receipts=[suspect.receipt])
+        assert not client._transport.call(_session._SETTLE, settle).failures
+        until(lambda: worker._session._blockers)
+        client.publish(name, "other")
+        assert started.get(timeout=TIMEOUT_S) == (b"other", 1)
+        proceed.set()
+        assert started.get(timeout=TIMEOUT_S) == (b"suspect", 3)
+
+
+def test_time_limit_cancels_an_async_handler(client, name, caplog):
+    client.declare_queue(name, name, max_deliveries=1)
+    client.publish_many(name, ["raises", "returns", Order("ann")])
+    worker, cancelled = (
+        hw.AsyncWorker(client, name, concurrency=1, prefetch=0, time_limit="50ms"),
+        [],
+    )
+
+    @worker.otherwise
+    async def hang(job):
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            cancelled.append(job.lock_lost)
+            if job.value == b"raises":
+                raise
+
+    @worker.on(Order, time_limit="1h")
+    async def outlast_the_default(order):
+        await asyncio.sleep(0.1)
+        worker.stop()
+        raise hw.Reject("finished")
+
+    asyncio.run(worker.run())
+    assert cancelled == [True, True]
+    reasons = dead_letter_reasons(client, name, 3)
+    for offset, text in enumerate(["exceeded its time limit of 0.05 s"] * 2 + ["finished"]):
+        assert text in reasons[offset]
+    assert logged(caplog, "failed") == 3
+
+
+@pytest.mark.parametrize("kind", [hw.Worker, hw.AsyncWorker])
+def test_time_limit_fails_a_worker_whose_slots_are_stuck(
+    broker, client, name, kind, monkeypatch, caplog
+):
+    monkeypatch.setattr(_session, "_STUCK_S_MIN", 0.1)
+    monkeypatch.setattr(_session, "_FLUSH_TIMEOUT_S", TIMEOUT_S)
+    client.declare_queue(name, name, max_deliveries=1)
+    client.publish_many(name, range(3))
+    worker, proceed = kind(client, name, concurrency=2, shutdown_timeout=0), threading.Event()
+
+    @worker.otherwise(time_limit=0.05)
+    def hang(job):
+        proceed.wait()
+
+    with pytest.raises(hw.HighwaterError, match="WORKER_STUCK"):
+        worker.run() if kind is hw.Worker else asyncio.run(worker.run())
+    proceed.set()
+    assert all("time limit" in it for it in dead_letter_reasons(client, name, 2).values())
+    assert counts(broker, name)["ready"] == 1
+    assert logged(caplog, "WORKER_STUCK") == 1
+
+
+def test_time_limit_ignores_the_outcome_of_a_thread(client, name):
+    client.declare_queue(name, name, backoff="10ms")
+    client.publish(name, "")
+    worker, deliveries = hw.Worker(client, name, concurrency=1, time_limit=0.05), Queue()
+
+    @worker.otherwise
+    def handle(job):
+        until(lambda: job.lock_lost)
+        deliveries.put(job.delivery_count)
+
+    with running(worker):
+        assert [deliveries.get(timeout=TIMEOUT_S) for _ in range(2)] == [1, 2]
+
+
+def test_postpone(broker, client, name):
+    client.declare_queue(name, name, max_deliveries=1)
+    client.publish(name, "")
+    worker, deliveries = hw.Worker(client, name), []
+
+    @worker.otherwise
+    def handle(job):
+        deliveries.append(job.delivery_count)
+        if len(deliveries) < 3:
+            raise hw.Postpone(delay="10ms")
+        worker.stop()
+        raise hw.Postpone(delay="1h")
+
+    worker.run()
+    assert deliveries == [1, 1, 1]
+    assert counts(broker, name)["delayed"] == 1
+
+
+def test_invalid_time_limit_or_delay(client):
+    with pytest.raises(ValueError, match="time_limit"):
+        hw.Worker(client, "queue", time_limit=0)
+    with pytest.raises(ValueError, match="time_limit"):
+        hw.Worker(client, "queue").on(Order, time_limit="soon")
+    with pytest.raises(ValueError, match="12 hours"):
+        hw.Postpone(delay="13h")
 
 
 def test_bounded_prefetch(broker, client, name):
@@ -312,10 +467,35 @@ def test_cancelled_worker_finishes_its_jobs(broker, client, name):
     assert counts(broker, name)["acknowledged"] == 1
 
 
-def test_worker_fails_when_its_queue_is_deleted(broker, client, name):
+def test_worker_fails_when_its_queue_is_deleted(broker, client, name, caplog):
     client.declare_queue(name, name)
     client.publish(name, "")
     worker = hw.Worker(client, name)
     worker.otherwise(lambda job: cli(broker.servers, "queue", "delete", name))
     with pytest.raises(hw.NotFoundError):
         worker.run()
+    assert logged(caplog, "is stopping: UNKNOWN_QUEUE") == 1
+
+
+def test_worker_that_cannot_start_logs_why(client, caplog):
+    with pytest.raises(RuntimeError):
+        asyncio.run(hw.AsyncWorker(client, "queue").run())
+    assert logged(caplog, "has no handlers") == 1
+
+
+@pytest.mark.parametrize(
+    "module, check, patched",
+    [
+        ("gevent.monkey", "is_module_patched", "threading"),
+        ("gevent.monkey", "is_module_patched", "queue"),
+        ("eventlet.patcher", "is_monkey_patched", "thread"),
+    ],
+)
+def test_monkey_patching_is_refused(broker, client, name, module, check, patched, monkeypatch):
+    patcher = SimpleNamespace(**{check: lambda name: False})
+    monkeypatch.setitem(sys.modules, module, patcher)
+    client.publish(name, "")
+    setattr(patcher, check, lambda name: name == patched)
+    for call in lambda: hw.Client(broker.servers), lambda: client.publish(name, ""):
+        with pytest.raises(RuntimeError, match=module.partition(".")[0]):
+            call()

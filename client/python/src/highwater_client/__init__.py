@@ -14,7 +14,7 @@ from ._errors import (
     WrongOffsetError,
 )
 from ._events import Message, Record, event
-from ._jobs import Job, Reject, Retry
+from ._jobs import Job, Postpone, Reject, Retry
 from ._publisher import Fence, Published, PublishOptions
 from ._settings import ClientOptions
 from ._time import Duration
@@ -36,6 +36,7 @@ __all__ = [
     "Message",
     "NotFoundError",
     "PermissionDeniedError",
+    "Postpone",
     "PublishOptions",
     "Published",
     "Record",

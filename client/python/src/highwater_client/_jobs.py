@@ -18,9 +18,15 @@ class Retry(Exception):
 
     def __init__(self, reason: str = "", *, delay: Duration | None = None):
         super().__init__(reason)
-        self.delay_ms = None if delay is None else to_ms("delay", delay)
-        if (self.delay_ms or 0) > _DELAY_MS_MAX:
-            raise ValueError(f"delay must be at most 12 hours, not {delay!r}")
+        self.delay_ms = None if delay is None else _to_delay_ms(delay)
+
+
+class Postpone(Exception):
+    """Raise this to get the job again after `delay`, at most 12 hours. It counts no failure."""
+
+    def __init__(self, delay: Duration):
+        super().__init__(delay)
+        self.delay_ms = _to_delay_ms(delay)
 
 
 class Reject(Exception):
@@ -41,7 +47,7 @@ class Lock:
         self.receipt = receipt.SerializeToString()
         self.received_at = self.renewed_at = now
         self.duration_s = duration_s
-        self.is_lost = False
+        self.is_lost = self.is_loss_logged = False
 
 
 class Job(Record):
@@ -58,6 +64,15 @@ class Job(Record):
 
     @property
     def lock_lost(self) -> bool:
-        """Whether another worker may have the job. A long handler should check this and raise."""
+        """Whether another worker may have the job, as it may after the time limit.
+
+        A long handler should check this and raise.
+        """
         lock = self._lock
         return lock.is_lost or time.monotonic() > lock.renewed_at + lock.duration_s
+
+
+def _to_delay_ms(delay: Duration) -> int:
+    if (delay_ms := to_ms("delay", delay)) > _DELAY_MS_MAX:
+        raise ValueError(f"delay must be at most 12 hours, not {delay!r}")
+    return delay_ms

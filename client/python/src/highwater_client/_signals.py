@@ -1,5 +1,6 @@
 """Stops all workers of the main thread on SIGTERM or SIGINT."""
 
+import os
 import signal
 import threading
 import time
@@ -16,6 +17,7 @@ WAIT_S_MAX = 0.25
 
 _stops: list[Callable[[], None]] = []
 _previous_handlers = ExitStack()
+_forking = threading.local()
 
 
 @contextmanager
@@ -34,7 +36,9 @@ def stopping(stop: Callable[[], None]) -> Iterator[None]:
     try:
         yield
     finally:
-        _stops.remove(stop)
+        # A forked child has already cleared the list.
+        if stop in _stops:
+            _stops.remove(stop)
         if not _stops:
             _previous_handlers.close()
 
@@ -53,3 +57,28 @@ def _pass_on(not_before: float, number: int, _frame: object) -> None:
     if time.monotonic() >= not_before:
         _previous_handlers.close()
         signal.raise_signal(number)
+
+
+def _block_before_fork() -> None:
+    # Python discards a signal that reaches a child before its handlers are restored.
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS) if _stops else None
+
+
+def _unblock_after_fork() -> None:
+    if (mask := getattr(_forking, "mask", None)) is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _restore_in_child() -> None:
+    """Lets `terminate()` end a forked child, in which no worker runs."""
+    _stops.clear()
+    _previous_handlers.close()
+    _unblock_after_fork()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=_block_before_fork,
+        after_in_parent=_unblock_after_fork,
+        after_in_child=_restore_in_child,
+    )

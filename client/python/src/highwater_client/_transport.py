@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 from . import _proto as pb
 from ._errors import HighwaterError, InvalidRequestError, UnavailableError, from_grpc
 from ._settings import Settings
+from ._threads import check_native_threads
 from ._time import backoffs
 
 ATTEMPT_TIMEOUT_S = 5.0
@@ -51,6 +52,7 @@ class _Node:
 
 class Transport:
     def __init__(self, settings: Settings):
+        check_native_threads()
         self.settings = settings
         self.feature_level = 0
         self._cluster_id = ""
@@ -123,6 +125,8 @@ class Transport:
             raise HighwaterError("CLOSED", "the client is closed")
         if self._connected_pid not in (None, os.getpid()):
             raise RuntimeError("the client was used before fork(); create one in each process")
+        # A server that preloads its application patches after the client is created.
+        check_native_threads()
 
     def close(self) -> None:
         with self._lock:

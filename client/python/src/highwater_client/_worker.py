@@ -5,6 +5,7 @@ import contextvars
 import inspect
 import logging
 import threading
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, nullcontext, suppress
@@ -17,8 +18,8 @@ from . import _signals, _trace
 from ._async_client import AsyncClient
 from ._client import Client
 from ._events import adapter, check_type_name, type_name
-from ._jobs import Job, Outcome, Reject, Retry
-from ._session import Session, logger
+from ._jobs import Job, Outcome, Postpone, Reject, Retry
+from ._session import Session, log_fatal, logger
 from ._threads import Pool, in_thread
 from ._time import Duration, to_seconds
 
@@ -27,7 +28,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _ACKNOWLEDGE = Outcome(pb.SETTLE_ACTION_ACKNOWLEDGE)
-_POSTPONE = Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=5_000)
+_RELEASE_UNHANDLED = Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=5_000)
 _REASON_BYTES_MAX = 1_024
 # Keeps a renewal below the broker's limit of 10,000 receipts.
 _JOBS_MAX = 4_000
@@ -43,6 +44,7 @@ class _Handler:
     decode: Callable[[Job], object]
     takes_job: bool
     is_async: bool
+    time_limit_s: float | None
 
     def __call__(self, job: Job) -> object:
         try:
@@ -61,6 +63,7 @@ class _BaseWorker(ABC):
         concurrency: int = 10,
         prefetch: int = 100,
         shutdown_timeout: Duration = 25,
+        time_limit: Duration | None = None,
     ):
         """Creates a worker, which can run once.
 
@@ -68,41 +71,61 @@ class _BaseWorker(ABC):
             concurrency: The most handlers that run at a time.
             prefetch: The most jobs to receive ahead, which happens only while handlers are fast.
             shutdown_timeout: How long a stopping worker waits for its handlers.
+            time_limit: How long a handler may run before its job fails. An async handler is then
+                cancelled. A thread cannot be, and keeps its slot until it returns.
         """
         for name, count, least in ("concurrency", concurrency, 1), ("prefetch", prefetch, 0):
             if not isinstance(count, int) or not least <= count <= _JOBS_MAX:
                 raise ValueError(f"{name} must be from {least} to {_JOBS_MAX}, not {count!r}")
         transport = (client.blocking if isinstance(client, AsyncClient) else client)._transport
-        self._shutdown_timeout_s = to_seconds("shutdown_timeout", shutdown_timeout)
-        self._session = Session(transport, queue, concurrency, prefetch, self._start)
+        timeout_s = to_seconds("shutdown_timeout", shutdown_timeout)
+        self._time_limit_s = _to_time_limit_s(time_limit)
+        self._session = Session(transport, queue, concurrency, prefetch, timeout_s, self._start)
         self._pool = Pool("highwater-handler", concurrency)
         self._handlers: dict[str | None, _Handler] = {}
         self._has_run = False
 
     @overload
     def on(
-        self, event: type[E]
+        self, event: type[E], *, time_limit: Duration | None = None
     ) -> Callable[[Callable[Concatenate[E, P], R]], Callable[Concatenate[E, P], R]]: ...
 
     @overload
-    def on(self, event: str) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
+    def on(
+        self, event: str, *, time_limit: Duration | None = None
+    ) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
 
-    def on(self, event: type | str) -> Callable[[Any], Any]:
+    def on(self, event: type | str, *, time_limit: Duration | None = None) -> Callable[[Any], Any]:
         """Registers the handler of an `@event` class, or of an exact CloudEvents type.
 
         The handler takes the event, and optionally its `Job`. Returning acknowledges the job,
-        raising `Reject` gives it up, and any other exception retries it.
+        raising `Reject` gives it up, `Postpone` delays it, and any other exception retries it.
+        `time_limit` replaces the worker's.
         """
+        register = partial(self._register, _to_time_limit_s(time_limit))
         if isinstance(event, str):
-            return partial(self._register, check_type_name(event), Job.data)
+            return partial(register, check_type_name(event), Job.data)
         name = type_name(event)
         # A class that cannot be validated fails here, instead of with every job.
         adapter(event)
-        return partial(self._register, name, lambda job: job.parse(event))
+        return partial(register, name, lambda job: job.parse(event))
 
-    def otherwise(self, handler: Callable[[Job], R]) -> Callable[[Job], R]:
+    @overload
+    def otherwise(
+        self, handler: Callable[[Job], R], *, time_limit: Duration | None = None
+    ) -> Callable[[Job], R]: ...
+
+    @overload
+    def otherwise(
+        self, *, time_limit: Duration | None = None
+    ) -> Callable[[Callable[[Job], R]], Callable[[Job], R]]: ...
+
+    def otherwise(
+        self, handler: Callable[[Job], R] | None = None, *, time_limit: Duration | None = None
+    ) -> Callable[..., Any]:
         """Registers the handler of all other jobs, including those without a type."""
-        return self._register(None, lambda job: job, handler)
+        register = partial(self._register, _to_time_limit_s(time_limit), None, lambda job: job)
+        return register if handler is None else register(handler)
 
     def stop(self) -> None:
         """Makes `run` finish the running jobs and return. Any thread or handler may call it."""
@@ -112,7 +135,11 @@ class _BaseWorker(ABC):
     def _start(self, job: Job) -> None: ...
 
     def _register(
-        self, name: str | None, decode: Callable[[Job], object], function: Callable[P, R]
+        self,
+        time_limit_s: float | None,
+        name: str | None,
+        decode: Callable[[Job], object],
+        function: Callable[P, R],
     ) -> Callable[P, R]:
         if name in self._handlers:
             raise ValueError(f"there is already a handler for {name or 'other jobs'}")
@@ -123,21 +150,32 @@ class _BaseWorker(ABC):
         if takes_job and (name is None or not _accepts(function, 2)):
             raise TypeError(f"the handler must take {'(event[, job])' if name else '(job)'}")
         is_async = inspect.iscoroutinefunction(function)
-        self._handlers[name] = _Handler(function, decode, takes_job, is_async)
+        time_limit_s = time_limit_s or self._time_limit_s
+        self._handlers[name] = _Handler(function, decode, takes_job, is_async, time_limit_s)
         return function
 
-    def _handler_for(self, job: Job) -> _Handler:
+    def _begin(self, job: Job) -> _Handler:
+        """Returns the job's handler, and starts its time limit."""
         if handler := self._handlers.get(job.type) or self._handlers.get(None):
+            if handler.time_limit_s:
+                self._session.limit(job, handler.time_limit_s)
             return handler
         what = f"the type {job.type!r}" if job.type else "an event without ce_type"
         raise _Unhandled(f"the worker has no handler for {what}")
 
-    @contextmanager
-    def _running(self, handle_signals: bool) -> Iterator[None]:
+    def _check_runnable(self) -> None:
         if self._has_run:
             raise RuntimeError("a worker can run only once")
         if not self._handlers:
             raise RuntimeError("the worker has no handlers; register one with @worker.on(...)")
+
+    @contextmanager
+    def _running(self, handle_signals: bool) -> Iterator[None]:
+        try:
+            self._check_runnable()
+        except Exception as error:
+            log_fatal(self._session.queue.name, error)
+            raise
         self._has_run = True
         self._context = contextvars.copy_context()
         with closing(self._pool), _signals.stopping(self.stop) if handle_signals else nullcontext():
@@ -149,11 +187,14 @@ class _BaseWorker(ABC):
         try:
             with _trace.within(job.header("traceparent"), job.header("tracestate")):
                 yield
+        except Postpone as postpone:
+            outcome = Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=postpone.delay_ms)
         except BaseException as error:  # noqa: BLE001 - even sys.exit() only fails the job
             # This stands if the exception cannot be converted to text.
             outcome = Outcome(pb.SETTLE_ACTION_RETRY, type(error).__name__)
-            with suppress(Exception):
-                outcome = self._failure(job, error)
+            if not self._session.has_timed_out(job):
+                with suppress(Exception):
+                    outcome = self._failure(job, error)
         self._session.finish(job, outcome)
 
     def _failure(self, job: Job, error: BaseException) -> Outcome:
@@ -171,7 +212,7 @@ class _BaseWorker(ABC):
         if isinstance(error, Reject):
             return Outcome(pb.SETTLE_ACTION_REJECT, reason)
         if isinstance(error, _Unhandled) and self._session.queue.settings["on_failure"] == "drop":
-            return _POSTPONE
+            return _RELEASE_UNHANDLED
         delay_ms = error.delay_ms if isinstance(error, Retry) else None
         return Outcome(pb.SETTLE_ACTION_RETRY, reason, delay_ms)
 
@@ -184,17 +225,20 @@ class Worker(_BaseWorker):
 
         It waits out any outage, and raises only a `HighwaterError` that is not retriable.
         """
+        with self._running(handle_signals):
+            self._session.run()
+
+    def _check_runnable(self) -> None:
         if any(handler.is_async for handler in self._handlers.values()):
             raise TypeError("an async handler needs AsyncWorker")
-        with self._running(handle_signals):
-            self._session.run(self._shutdown_timeout_s)
+        super()._check_runnable()
 
     def _start(self, job: Job) -> None:
         self._pool.start(partial(self._context.copy().run, self._handle, job))
 
     def _handle(self, job: Job) -> None:
         with self._settling(job):
-            if inspect.isawaitable(self._handler_for(job)(job)):
+            if inspect.isawaitable(self._begin(job)(job)):
                 raise TypeError("the handler returned an awaitable, which needs AsyncWorker")
 
 
@@ -209,7 +253,7 @@ class AsyncWorker(_BaseWorker):
         with self._running(handle_signals), closing(Pool("highwater-worker", 1)) as pool:
             self._loop, self._loop_thread = asyncio.get_running_loop(), threading.get_ident()
             self._tasks: set[asyncio.Task[None]] = set()
-            session = in_thread(pool, partial(self._session.run, self._shutdown_timeout_s))
+            session = in_thread(pool, self._session.run)
             try:
                 while not session.done():
                     await asyncio.wait([session], timeout=_signals.WAIT_S_MAX)
@@ -234,11 +278,33 @@ class AsyncWorker(_BaseWorker):
 
     async def _handle(self, job: Job) -> None:
         with self._settling(job):
-            handler = self._handler_for(job)
+            handler, started_at = self._begin(job), time.monotonic()
             call = partial(handler, job)
             result = call() if handler.is_async else await in_thread(self._pool, call)
-            if inspect.isawaitable(result):
+            if not inspect.isawaitable(result):
+                return
+            if handler.time_limit_s is None:
                 await result
+                return
+            # Cancelling the wait for a thread would free a slot that is still in use.
+            left_s = started_at + handler.time_limit_s - time.monotonic()
+            timer = self._loop.call_later(left_s, self._cancel, job, asyncio.current_task())
+            try:
+                await result
+            finally:
+                timer.cancel()
+
+    def _cancel(self, job: Job, task: asyncio.Task[Any] | None) -> None:
+        assert task
+        self._session.time_out(job)
+        task.cancel()
+
+
+def _to_time_limit_s(time_limit: Duration | None) -> float | None:
+    seconds = None if time_limit is None else to_seconds("time_limit", time_limit)
+    if seconds == 0:
+        raise ValueError("time_limit must be positive")
+    return seconds
 
 
 def _accepts(function: Callable[..., object], count: int) -> bool:

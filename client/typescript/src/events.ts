@@ -3,9 +3,9 @@ import { isUtf8 } from "node:buffer";
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
-import { checkInteger, checkKeys, checkPartition, checkText } from "./checks";
+import { checkInteger, checkKeys, checkPartition, checkText, messageOf } from "./checks";
 import { invalid } from "./errors";
-import { parseJson, stringifyJson } from "./json";
+import { parseJson } from "./json";
 import { currentTrace } from "./trace";
 
 /** What a CloudEvents string must not contain. */
@@ -93,7 +93,12 @@ export function validate<T>(schema: StandardSchemaV1<unknown, T>, data: unknown)
 }
 
 function toJson(value: unknown): string {
-  const text = stringifyJson(value);
+  let text: string | undefined;
+  try {
+    text = JSON.stringify(value);
+  } catch (error) {
+    throw invalid(`the event cannot be encoded as JSON: ${messageOf(error)}`, error);
+  }
   if (text === undefined) throw invalid("the event has no value; use null for a tombstone");
   if (text === "{}") checkPlain("value", value);
   return text;

@@ -74,7 +74,7 @@ export class ReceivedEvent {
     );
   }
 
-  /** Returns the data as parsed JSON, whatever its content type. Unsafe integers are bigints. */
+  /** Returns the data as parsed JSON, whatever its content type. No integer is rounded. */
   json(): unknown {
     return this.#payload(decodeJson);
   }

@@ -18,16 +18,10 @@ describe("events", () => {
     return readAll(broker.client, topic);
   }
 
-  const assertRejected = (value: unknown, message: RegExp) =>
-    assert.rejects(
-      broker.client.publish("unused", { value }),
-      (error) => error instanceof InvalidRequestError && message.test(error.message),
-    );
-
-  test("an unsafe integer is read as a bigint", async () => {
+  test("an integer that a number would change is read as a bigint", async () => {
     const cases: [string, unknown][] = [
       ["9007199254740993", 9007199254740993n],
-      ["[9007199254740991,9007199254740992]", [9007199254740991, 9007199254740992n]],
+      ["[9007199254740991,9007199254740992]", [9007199254740991, 9007199254740992]],
       ['{"a": -9223372036854775807}', { a: -9223372036854775807n }],
       ['["\\\\",18446744073709551615]', ["\\", 18446744073709551615n]],
       ['["\\" 9007199254740993",9007199254740993]', ['" 9007199254740993', 9007199254740993n]],
@@ -49,22 +43,12 @@ describe("events", () => {
     const [event] = await roundTrip("envelope", [{ value, contentType }]);
     assert(event);
     const user = (id: z.ZodType) => defineEvent("user", { schema: z.object({ id }) });
-    assert.deepEqual(await event.decode(user(z.coerce.bigint())), { id: 9007199254740993n });
+    assert.deepEqual(await event.decode(user(z.coerce.string())), { id: "9007199254740993" });
     await assert.rejects(event.decode(user(z.number())), InvalidRequestError);
   });
 
-  test("a number that may be a rounded integer is not published", async () => {
-    for (const id of [2 ** 53, -(2 ** 63), 2 ** 64]) await assertRejected({ id }, /rounded/);
-    assert.throws(() => defineEvent("user")({ id: 2 ** 60 }), /rounded/);
-  });
-
-  test("a lone surrogate is not published", async () => {
-    for (const value of [["😀".slice(0, 1)], { ["😀".slice(1)]: 1 }, ["\\\ud83d"]])
-      await assertRejected(value, /lone surrogate/);
-  });
-
-  test("similar values arrive unchanged", async () => {
-    const value = [Number.MAX_SAFE_INTEGER, 1e20, -1.5e300, " 9007199254740993", "😀", "\\ud83d"];
+  test("values that JavaScript has published arrive unchanged", async () => {
+    const value = [2 ** 53, -(2 ** 63), 1e20, -1.5e300, " 9007199254740993", "😀".slice(0, 1)];
     const [event] = await roundTrip("similar", [{ value }]);
     assert.deepEqual(event?.data(), value);
   });

@@ -14,8 +14,8 @@ from pydantic import BaseModel, Field
 from support import TIMEOUT_S, Order, cli, counts, process, proxy, until
 
 import highwater_client as hw
+from highwater_client import _patching, _session, _trace
 from highwater_client import _proto as pb
-from highwater_client import _session, _trace
 from highwater_client.testing import running
 
 
@@ -324,7 +324,7 @@ def test_time_limit_cancels_an_async_handler(client, name, caplog):
 def test_time_limit_fails_a_worker_whose_slots_are_stuck(
     broker, client, name, kind, monkeypatch, caplog
 ):
-    monkeypatch.setattr(_session, "_STUCK_S_MIN", 0.1)
+    monkeypatch.setattr(_session, "_STUCK_S_MAX", 0.1)
     monkeypatch.setattr(_session, "_FLUSH_TIMEOUT_S", TIMEOUT_S)
     client.declare_queue(name, name, max_deliveries=1)
     client.publish_many(name, range(3))
@@ -484,18 +484,32 @@ def test_worker_that_cannot_start_logs_why(client, caplog):
 
 
 @pytest.mark.parametrize(
-    "module, check, patched",
-    [
-        ("gevent.monkey", "is_module_patched", "threading"),
-        ("gevent.monkey", "is_module_patched", "queue"),
-        ("eventlet.patcher", "is_monkey_patched", "thread"),
-    ],
+    "module, check",
+    [("gevent.monkey", "is_module_patched"), ("eventlet.patcher", "is_monkey_patched")],
 )
-def test_monkey_patching_is_refused(broker, client, name, module, check, patched, monkeypatch):
-    patcher = SimpleNamespace(**{check: lambda name: False})
+def test_monkey_patching_that_would_stall_is_refused(
+    broker, client, name, module, check, monkeypatch
+):
+    library, patcher = module.partition(".")[0], SimpleNamespace(**{check: lambda name: False})
     monkeypatch.setitem(sys.modules, module, patcher)
+
+    def assert_client_is_refused():
+        for call in lambda: hw.Client(broker.servers), lambda: client.publish(name, ""):
+            with pytest.raises(RuntimeError, match=library):
+                call()
+
+    # Only queues were patched.
+    monkeypatch.setattr(_patching, "_QUEUE_PATCHER", library)
+    assert_client_is_refused()
+
+    # Both were patched before the import.
+    setattr(patcher, check, lambda name: True)
     client.publish(name, "")
-    setattr(patcher, check, lambda name: name == patched)
-    for call in lambda: hw.Client(broker.servers), lambda: client.publish(name, ""):
-        with pytest.raises(RuntimeError, match=module.partition(".")[0]):
-            call()
+    worker = hw.Worker(client, name)
+    worker.otherwise(lambda job: None)
+    with pytest.raises(RuntimeError, match=library):
+        worker.run()
+
+    # Both were patched after it.
+    monkeypatch.setattr(_patching, "_QUEUE_PATCHER", None)
+    assert_client_is_refused()

@@ -160,7 +160,7 @@ export class Dispatcher {
     if (now - this.#stuckSince < STUCK_MS_MAX) return;
     const message = `every slot has been held for ${STUCK_MS_MAX / 1000} s by a handler that exceeded its time limit or lost its lock; restart the process, and make handlers stop when job.signal aborts`;
     this.#locks.forgetLost();
-    this.#fail(new HighwaterError("HANDLERS_STUCK", message));
+    this.#fail(new HighwaterError("WORKER_STUCK", message));
   }
 
   /** Returns the number of jobs to request. */

@@ -62,7 +62,7 @@ test("time_limit: hung handlers keep their slots, and a worker without a slot fa
     onError: (error) => reasons.push((error as HighwaterError).reason),
   });
   worker.otherwise((job) => new Promise(() => jobs.push(job)));
-  const failed = assert.rejects(worker.run(), { reason: "HANDLERS_STUCK" });
+  const failed = assert.rejects(worker.run(), { reason: "WORKER_STUCK" });
   await until(() => jobs.length >= 2 && jobs.every((job) => job.signal.aborted));
   const now = performance.now.bind(performance);
   let skippedMs = 0;
@@ -70,5 +70,5 @@ test("time_limit: hung handlers keep their slots, and a worker without a slot fa
   const clock = setInterval(() => (skippedMs += 5000), 20);
   await failed.finally(() => clearInterval(clock));
   assert.equal(jobs.length, 2);
-  assert.equal(reasons.filter((reason) => reason === "HANDLERS_STUCK").length, 1);
+  assert.equal(reasons.filter((reason) => reason === "WORKER_STUCK").length, 1);
 });

@@ -45,8 +45,8 @@ _WAITING_S_MAX = 1
 _UNCONFIRMED_MAX = 1_000
 _RENEWAL_CHECK_S = 0.25
 _WATCH_S = 0.1
-# Stuck handlers get the shutdown timeout to return, but at least this long.
-_STUCK_S_MIN = 1
+# The worker fails once handlers without a lock have held every slot for this long.
+_STUCK_S_MAX = 30
 # Below this feature level, a new leader keeps only the locks that are renewed within 2 s.
 _STORED_LOCKS_LEVEL = 7
 
@@ -245,7 +245,7 @@ class Session:
     def _watch(self) -> None:
         if self._closed.wait(_WATCH_S):
             return
-        now, grace_s = time.monotonic(), max(self._shutdown_timeout_s, _STUCK_S_MIN)
+        now = time.monotonic()
         with self._mutex:
             slots = list(self._running.values())
             # A suspect that hangs must not keep the other slots empty.
@@ -256,7 +256,7 @@ class Session:
                 self._stuck_since = None
             elif self._stuck_since is None:
                 self._stuck_since = now
-            is_stuck = self._stuck_since is not None and now - self._stuck_since > grace_s
+            is_stuck = self._stuck_since is not None and now - self._stuck_since > _STUCK_S_MAX
             self._advance()
         for slot in slots:
             if now >= slot.deadline:
@@ -264,12 +264,12 @@ class Session:
             elif slot.job.lock_lost:
                 self._log_lost_lock(slot.job)
         if is_stuck and not self._stopping.is_set():
-            # The handlers have already had that time.
+            # Waiting any longer for these handlers would only delay the restart.
             self._shutdown_timeout_s = 0
             raise HighwaterError(
                 "WORKER_STUCK",
-                f"every slot has been held for {grace_s:g} s by a handler that exceeded its time "
-                "limit or lost its lock; restart the process",
+                f"every slot has been held for {_STUCK_S_MAX:g} s by a handler that exceeded its "
+                "time limit or lost its lock; restart the process",
             )
 
     def _log_lost_lock(self, job: Job) -> None:

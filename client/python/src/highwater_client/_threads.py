@@ -1,8 +1,7 @@
-"""A pool of daemon threads, and the check that threads are real."""
+"""A pool of daemon threads."""
 
 import asyncio
 import contextvars
-import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -10,24 +9,6 @@ from queue import SimpleQueue
 from typing import TypeVar
 
 T = TypeVar("T")
-
-
-def check_native_threads() -> None:
-    """Fails under monkey patching that would stall the library.
-
-    A gRPC call blocks all greenlets of its thread, and gevent's queues do not wake other threads.
-    """
-    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
-    if gevent and any(map(gevent.is_module_patched, ("threading", "queue"))):
-        library = "gevent"
-    elif eventlet and eventlet.is_monkey_patched("thread"):
-        library = "eventlet"
-    else:
-        return
-    raise RuntimeError(
-        f"highwater_client does not work with {library}'s monkey patching; "
-        f"run this process with native threads or asyncio instead of {library}"
-    )
 
 
 class Pool:

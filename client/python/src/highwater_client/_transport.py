@@ -9,10 +9,10 @@ from typing import Generic, TypeVar
 import grpc
 from google.protobuf.message import Message
 
+from . import _patching
 from . import _proto as pb
 from ._errors import HighwaterError, InvalidRequestError, UnavailableError, from_grpc
 from ._settings import Settings
-from ._threads import check_native_threads
 from ._time import backoffs
 
 ATTEMPT_TIMEOUT_S = 5.0
@@ -52,7 +52,7 @@ class _Node:
 
 class Transport:
     def __init__(self, settings: Settings):
-        check_native_threads()
+        _patching.check_client()
         self.settings = settings
         self.feature_level = 0
         self._cluster_id = ""
@@ -126,7 +126,7 @@ class Transport:
         if self._connected_pid not in (None, os.getpid()):
             raise RuntimeError("the client was used before fork(); create one in each process")
         # A server that preloads its application patches after the client is created.
-        check_native_threads()
+        _patching.check_client()
 
     def close(self) -> None:
         with self._lock:

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Concatenate, ParamSpec, TypeVar, overload
 
+from . import _patching, _signals, _trace
 from . import _proto as pb
-from . import _signals, _trace
 from ._async_client import AsyncClient
 from ._client import Client
 from ._events import adapter, check_type_name, type_name
@@ -164,6 +164,7 @@ class _BaseWorker(ABC):
         raise _Unhandled(f"the worker has no handler for {what}")
 
     def _check_runnable(self) -> None:
+        _patching.check_worker()
         if self._has_run:
             raise RuntimeError("a worker can run only once")
         if not self._handlers:

@@ -116,6 +116,7 @@ impl Schedules {
         declaration.check_topic(topic)?;
         // A validation must not create `__scheduled`.
         if declaration.request.validate_only && self.partitions().await? == 0 {
+            declaration.request.recurrence.iter().try_for_each(timetable::check_new)?;
             return Ok(declaration.preview());
         }
         let mut request = declaration.request;

@@ -5,6 +5,7 @@
 //! [`Schedules`] is the handle through which `service/` reaches those coordinators on any node.
 
 mod declaration;
+mod dialects;
 mod index;
 mod listing;
 mod machine;

@@ -117,6 +117,7 @@ impl Machine {
         let after_ms = after_ms.max(last_at_ms.unwrap_or(after_ms));
         // The node that validated the rule may know a time zone that this one does not.
         let timetable = timetable::normalize(&mut recurrence)?;
+        timetable::check_new(&recurrence)?;
         let at_ms = timetable.first_after(after_ms)?;
         let (recurrence, utc_offset_s) = (Some(recurrence), timetable.utc_offset_s(at_ms));
         Ok((

@@ -1,9 +1,17 @@
 //! Limits, counts and names of work queues that the broker and its clients share.
 
+use std::time::Duration;
+
 use crate::v1::{self, QueueMessageState, QueueOutcomes, QueuePartitionState};
 
 /// The most receipts in one request, and the most messages in one response.
 pub const RECEIPTS_MAX: usize = 10_000;
+
+/// Returns how long a message that may crash its worker keeps other messages from that worker, both
+/// while it waits for the worker to become idle and while it runs. Any handler can hang.
+pub fn isolation_window(lock: Duration) -> Duration {
+    lock.min(Duration::from_secs(30))
+}
 
 /// Numbers of messages. The first seven and `filtered` add up to the offsets between the queue's
 /// start and the high watermark.

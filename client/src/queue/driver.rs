@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::queue::isolation_window;
 use highwater_proto::v1;
 use highwater_proto::v1::work_request::Message as Request;
 use highwater_proto::v1::work_response::Message as Response;
@@ -74,13 +75,14 @@ pub(super) struct Received {
 pub(super) type Item = Option<Result<Received, QueueError>>;
 
 /// Why pulls pause until the consumer is idle. A message that two lost workers held runs alone, so
-/// that it cannot use up the deliveries of others.
+/// that it cannot use up the deliveries of others. Each pause has a deadline, because any handler
+/// can hang.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Drain {
-    /// Such a message waits for an idle worker. The pause ends at this time at the latest.
-    Until(Instant),
+    /// Such a message waits for an idle worker.
+    Waiting(Instant),
     /// The consumer holds such a message.
-    Alone,
+    Alone(Instant),
 }
 
 /// The state of a consumer's task.
@@ -301,8 +303,8 @@ impl Driver {
     ) {
         let duration = Duration::from_millis(delivery.lock_ms);
         let drain = match delivery.messages.is_empty() {
-            true => Drain::Until(now + DRAIN_MAX),
-            false => Drain::Alone,
+            true => Drain::Waiting(now + DRAIN_MAX),
+            false => Drain::Alone(now + isolation_window(duration)),
         };
         for v1::QueueMessage { receipt, record, delivery_count } in delivery.messages {
             let Some((receipt, record)) = receipt.zip(record) else { continue };
@@ -326,7 +328,7 @@ impl Driver {
     /// Returns how many more messages the application can take now.
     fn capacity(&self) -> usize {
         let Settings { in_flight_max, remaining, .. } = self.settings;
-        if self.items.is_none() || self.drain == Some(Drain::Alone) {
+        if self.items.is_none() || matches!(self.drain, Some(Drain::Alone(_))) {
             return 0;
         }
         let remaining = remaining.and_then(|count| usize::try_from(count).ok());
@@ -334,7 +336,9 @@ impl Driver {
     }
 
     fn end_drain(&mut self, now: Instant) {
-        self.drain.take_if(|drain| *drain <= Drain::Until(now) || self.locks.is_empty());
+        self.drain.take_if(|(Drain::Waiting(until) | Drain::Alone(until))| {
+            *until <= now || self.locks.are_all_lost()
+        });
     }
 
     /// Returns whether all unsent actions can wait for the next tick.
@@ -364,7 +368,7 @@ impl Driver {
             self.end_stream();
         }
         if self.drain.is_none() {
-            self.nodes.pull(self.capacity(), self.locks.held() > 0, now);
+            self.nodes.pull(self.capacity(), self.locks.holds_valid(), now);
         }
     }
 

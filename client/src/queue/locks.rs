@@ -149,6 +149,16 @@ impl Locks {
         self.held
     }
 
+    /// Returns whether the application has a message whose lock is not lost.
+    pub(super) fn holds_valid(&self) -> bool {
+        self.held > 0 && self.locks.values().any(|lock| matches!(lock.stage, Stage::Held))
+    }
+
+    /// Returns whether a crash would cost no message a delivery.
+    pub(super) fn are_all_lost(&self) -> bool {
+        self.locks.values().all(|lock| matches!(lock.stage, Stage::Lost))
+    }
+
     /// Returns the number of actions that wait to be sent.
     pub(super) fn unsent(&self) -> usize {
         self.unsent.len()

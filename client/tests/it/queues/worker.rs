@@ -170,6 +170,18 @@ async fn stopped_worker_releases_its_messages_without_a_failure() {
 }
 
 #[tokio::test]
+async fn hung_handlers_do_not_stop_the_free_slots() {
+    let fixture = Fixture::start(1, 1, &[("lock", "1s"), ("lock_max", "1s")]).await;
+    fixture.place(TOPIC, &[("hang", 0)]).await;
+    let state: Arc<State> = Arc::default();
+    let worker = start(fixture.worker(&state).concurrency(20)).await;
+    // After two expired locks, the job needs an idle worker.
+    until("the job to run alone", async || state.calls_of("hang").len() >= 3).await;
+    fixture.place(TOPIC, &[("done", 0), ("done", 1)]).await;
+    until("the other jobs", async || worker.stats().done == 2).await;
+}
+
+#[tokio::test]
 async fn worker_consumes_several_queues_and_stops_when_one_is_deleted() {
     let fixture = Fixture::start(1, 1, &[]).await;
     fixture.cluster.create_topic("bulk", 1).await;

@@ -104,7 +104,7 @@ impl Queue {
         if !self.is_delivering() || wanted == 0 {
             return Next::Nothing;
         }
-        if self.suspects.locked_alone.iter().any(|offset| self.locks[offset].worker.is(worker)) {
+        if self.runs_message_alone(worker) {
             return Next::Drain;
         }
         self.pass_admitted();
@@ -137,7 +137,12 @@ impl Queue {
                     self.suspects.turn = 0;
                     return self.next(worker, availability, from, wanted);
                 }
-                0 if suspect.is_some() && availability.accepts_last_delivery => return Next::Drain,
+                0 if suspect.is_some()
+                    && availability.accepts_last_delivery
+                    && availability.may_drain =>
+                {
+                    return Next::Drain;
+                }
                 0 => return Next::Nothing,
                 count if self.has_filter() => {
                     let count = self.admissible().min(count.max(FILTERED_ADMISSION_MIN));

@@ -13,6 +13,9 @@ use super::suspects::LOST_WORKERS_MAX;
 const SUSPECT_FAILURES: u32 = 3;
 /// The size of a response with next-to-last deliveries. If it fails, each needs its own.
 const NEXT_TO_LAST_MAX: usize = 16;
+/// Once this many suspects have succeeded in a row, their workers were probably lost to something
+/// else, such as a deployment.
+const ACQUITTING_SUCCESSES: usize = 2;
 
 impl Queue {
     /// Returns whether the message has failed, and has at most `count` deliveries left.
@@ -23,6 +26,15 @@ impl Queue {
 
     fn lost_workers(&self, offset: u64) -> u32 {
         self.failure(offset).map_or(0, |failed| failed.lost_workers)
+    }
+
+    /// Returns whether the message is treated as the cause of its lost workers. One with deliveries
+    /// to spare gets a single chance among others, so that innocent ones do not all run in turn.
+    fn may_crash_workers(&self, offset: u64) -> bool {
+        let has_chance = self.suspects.successes >= ACQUITTING_SUCCESSES
+            && self.failures(offset) == LOST_WORKERS_MAX
+            && !self.is_within_last(offset, 2);
+        self.lost_workers(offset) >= LOST_WORKERS_MAX && !has_chance
     }
 
     pub(super) fn is_suspect(&self, offset: u64) -> bool {
@@ -38,16 +50,21 @@ impl Queue {
     /// groups for as long as possible, because a response can cost them a wait at every other node.
     fn needs_own_response(&self, offset: u64, worker: &Worker) -> bool {
         self.is_within_last(offset, 1)
-            || (worker.kind != WorkerKind::Member && self.lost_workers(offset) >= LOST_WORKERS_MAX)
+            || (worker.kind != WorkerKind::Member && self.may_crash_workers(offset))
     }
 
     /// Returns whether the worker must hold nothing else. That costs it all its concurrency, so it
     /// takes a lost worker, or a Kafka client, which merges responses into one poll.
     pub(super) fn needs_idle_worker(&self, offset: u64, worker: &Worker) -> bool {
-        let lost_workers = self.lost_workers(offset);
-        lost_workers >= LOST_WORKERS_MAX
-            || ((lost_workers > 0 || worker.kind == WorkerKind::Member)
+        self.may_crash_workers(offset)
+            || ((self.lost_workers(offset) > 0 || worker.kind == WorkerKind::Member)
                 && self.is_within_last(offset, 1))
+    }
+
+    /// Returns whether the worker holds a message beside which it must get no other.
+    pub(super) fn runs_message_alone(&self, worker: &Worker) -> bool {
+        let mut alone = self.suspects.locked_alone.iter();
+        alone.any(|(offset, until)| self.now() < *until && self.locks[offset].worker.is(worker))
     }
 
     /// Returns the suspect whose turn it is.
@@ -69,7 +86,7 @@ impl Queue {
         }
         if self.needs_idle_worker(first, worker) {
             if !availability.is_idle || self.has_locks_of(worker) {
-                return self.must_drain(worker).then_some(Next::Drain);
+                return (availability.may_drain && self.must_drain(worker)).then_some(Next::Drain);
             }
             if self.needs_own_response(first, worker) {
                 return Some(Next::ReadAlone(first));

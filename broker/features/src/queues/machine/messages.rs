@@ -69,14 +69,26 @@ pub struct Availability {
     pub is_response_empty: bool,
     /// Whether it may get a failed message's last delivery now.
     pub accepts_last_delivery: bool,
+    /// Whether it may be asked to become idle.
+    pub may_drain: bool,
 }
 
 impl Availability {
     /// That of a worker that holds nothing.
-    pub const IDLE: Self =
-        Self { is_idle: true, is_response_empty: true, accepts_last_delivery: true };
+    pub const IDLE: Self = Self {
+        is_idle: true,
+        is_response_empty: true,
+        accepts_last_delivery: true,
+        may_drain: true,
+    };
     /// That of a worker whose response has messages.
-    pub const SERVED: Self = Self { is_idle: false, is_response_empty: false, ..Self::IDLE };
+    pub const SERVED: Self = Self::IDLE.served();
+
+    /// Returns that of the same worker once its response has messages.
+    #[must_use]
+    pub const fn served(self) -> Self {
+        Self { is_idle: false, is_response_empty: false, ..self }
+    }
 }
 
 /// Why a worker is gone.

@@ -12,6 +12,7 @@ use std::time::Duration;
 use highwater_proto::internal::{
     FailedMessage, FailedMessageState, QueueHandOff, QueueRetentionMode,
 };
+use highwater_proto::queue::isolation_window;
 
 use super::changes::Changes;
 use super::dead_letters::DeadLetters;
@@ -448,7 +449,8 @@ impl Queue {
         self.occupy_order(offset);
         self.reservation.locked(offset);
         if self.needs_idle_worker(offset, &lock.worker) {
-            self.suspects.locked_alone.insert(offset);
+            let until = self.now() + isolation_window(self.definition.settings.lock);
+            self.suspects.locked_alone.insert(offset, until);
         }
         self.set_timer(lock.expires_at);
         self.next_orphan = self.next_orphan.into_iter().chain(lock.orphan.map(|it| it.until)).min();

@@ -1,6 +1,6 @@
 //! The leader memory for messages that may make others fail. `isolate.rs` has the rules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::messages::Worker;
@@ -12,8 +12,8 @@ pub(super) const LOST_WORKERS_MAX: u32 = 2;
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     pub(super) ready: BTreeSet<u64>,
-    /// The locked messages whose workers must get nothing else.
-    pub(super) locked_alone: BTreeSet<u64>,
+    /// The locked messages whose workers must get nothing else, and until when.
+    pub(super) locked_alone: BTreeMap<u64, Duration>,
     /// The worker that gets nothing so that it becomes idle, and until when it is waited for.
     pub(super) draining: Option<(Worker, Duration)>,
     /// Suspects take turns from this offset on, and other messages get a turn after the last. So one

@@ -13,7 +13,7 @@ use super::{QueueService, check_max};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::cluster::QueueView;
 use crate::error::BrokerError;
-use crate::queues::{Availability, Demand, Message, PendingLocks, Sequel, Worker};
+use crate::queues::{Demand, Message, PendingLocks, Sequel, Worker};
 use crate::service::{FaultPoint, memory_bytes};
 
 const WAIT_MS_MAX: usize = 60_000;
@@ -123,7 +123,11 @@ impl QueueService {
             demand = Demand {
                 count_max: demand.count_max.saturating_sub(count),
                 bytes_max: demand.bytes_max.saturating_sub(bytes),
-                availability: if count == 0 { demand.availability } else { Availability::SERVED },
+                availability: if count == 0 {
+                    demand.availability
+                } else {
+                    demand.availability.served()
+                },
                 ..demand
             };
             if sequel != Sequel::More || demand.count_max == 0 || demand.bytes_max == 0 {

@@ -332,7 +332,8 @@ impl WorkSession {
             service.reserve_delivery(&queue.topic, prepaid.cap(pull.bytes_max));
         let started_at = service.clock.monotonic();
         let is_idle = !pull.is_busy_elsewhere && self.holdings.is_empty(started_at);
-        let availability = Availability { is_idle, ..Availability::IDLE };
+        let may_drain = self.holdings.may_drain(started_at, queue.settings.lock);
+        let availability = Availability { is_idle, may_drain, ..Availability::IDLE };
         let demand = Demand { count_max: pull.count_max, bytes_max, availability, started_at };
         let worker = self.worker.clone();
         let acquired = service.acquire_here(&queue, &worker, demand, self.next_partition).await;
@@ -346,6 +347,9 @@ impl WorkSession {
         service.quotas.reconcile(prepaid, || payload_bytes(&delivery.messages) as u64);
         let now = service.clock.monotonic();
         self.holdings.delivered(now, &delivery);
+        if is_idle || (may_drain && !delivery.must_drain) {
+            self.holdings.forget_drains();
+        }
         match delivery.messages.last().and_then(|message| message.receipt) {
             Some(last) => self.next_partition = last.partition + 1,
             None if self.wrongly_seems_ready() => self.resume_at = now + EMPTY_BACKOFF,

@@ -116,3 +116,52 @@ fn after_closed_sessions_suspects_come_in_growing_groups_between_other_messages(
         partition.settle_all(&member, &Action::Acknowledge, &batch);
     }
 }
+
+/// Returns a partition whose `count` messages have all lost two workers.
+fn after_two_lost_workers(count: usize) -> TestPartition {
+    let mut partition = without_backoff(count, 10);
+    for id in 8..10 {
+        partition.acquire(&worker(id), count);
+        partition.queue().disconnect(&worker(id), Disconnect::Lost);
+        partition.commit_all();
+    }
+    partition
+}
+
+#[test]
+fn innocent_messages_of_lost_workers_get_one_chance_together() {
+    let mut partition = after_two_lost_workers(20);
+    assert_eq!([(); 3].map(|()| partition.handle(&Action::Acknowledge).len()), [1, 1, 3]);
+    assert_eq!(partition.take(1).len(), 6);
+    partition.queue().disconnect(&worker(1), Disconnect::Lost);
+    partition.commit_all();
+    let mut sizes = std::collections::BTreeMap::new();
+    for _ in 0..15 {
+        let batch = partition.handle(&Action::Acknowledge);
+        sizes.extend(batch.iter().map(|offset| (*offset, batch.len())));
+    }
+    assert_eq!(sizes.len(), 15);
+    assert!((5..11).all(|offset| sizes[&offset] == 1), "{sizes:?}");
+}
+
+#[test]
+fn a_hung_message_keeps_others_from_its_worker_for_one_lock() {
+    let mut partition = after_two_lost_workers(1);
+    let hung = partition.take(1)[0];
+    partition.publish([""]);
+    for _ in 0..2 {
+        assert!(partition.take(1).is_empty());
+        partition.wait(SECOND / 2);
+        assert_eq!(partition.settle(&worker(1), Action::Extend, hung.receipt), Outcome::Done);
+    }
+    assert_eq!(offsets(&partition.take(1)), [1]);
+}
+
+#[test]
+fn a_worker_that_cannot_drain_gets_the_other_messages() {
+    let mut partition = after_two_lost_workers(1);
+    let busy = Availability { is_idle: false, may_drain: false, ..Availability::IDLE };
+    assert_eq!(partition.queue().next(&worker(1), busy, None, 10), Next::Nothing);
+    partition.publish([""]);
+    assert_eq!(partition.queue().next(&worker(1), busy, None, 10), Next::Read(vec![1]));
+}

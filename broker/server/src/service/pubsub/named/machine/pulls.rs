@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_proto::queue::isolation_window;
 use highwater_proto::v1;
 
 use crate::cluster::NodeId;
@@ -88,7 +89,9 @@ enum Isolation {
         until: Duration,
     },
     /// The client holds such an event.
-    Alone,
+    Alone {
+        until: Duration,
+    },
 }
 
 /// The pulls of one subscription. Each leader has at most one.
@@ -140,7 +143,7 @@ impl Pulls {
         if count >= pull.count || fills_bytes || delivery.must_drain {
             leader.supply = Supply::Backlog;
         }
-        if self.isolation == Isolation::Alone {
+        if matches!(self.isolation, Isolation::Alone { .. }) {
             return false;
         }
         if !delivery.must_drain {
@@ -148,7 +151,8 @@ impl Pulls {
         }
         let must_run_alone = pull.kind == Kind::Exclusive && count == 1;
         if must_run_alone && held == 0 {
-            self.isolation = Isolation::Alone;
+            let window = isolation_window(Duration::from_millis(delivery.lock_ms));
+            self.isolation = Isolation::Alone { until: now + window };
         } else if self.isolation == Isolation::None {
             self.isolation = Isolation::Draining { node, until: now + DRAIN_MAX };
         }
@@ -159,7 +163,7 @@ impl Pulls {
         let has_ended = match self.isolation {
             Isolation::None => false,
             Isolation::Draining { until, .. } => now >= until,
-            Isolation::Alone => held == 0,
+            Isolation::Alone { until } => held == 0 || now >= until,
         };
         if has_ended {
             self.isolation = Isolation::None;
@@ -176,7 +180,7 @@ impl Pulls {
         let free = self.in_flight_max.saturating_sub(held);
         match self.isolation {
             Isolation::None => self.divide(now, free),
-            Isolation::Alone => self.cancel_waiting(now),
+            Isolation::Alone { .. } => self.cancel_waiting(now),
             Isolation::Draining { node, .. } => {
                 self.cancel_waiting(now);
                 let is_available = self.leaders.get(&node).is_some_and(Leader::is_available);
@@ -274,7 +278,8 @@ impl Pulls {
     pub(super) fn deadlines(&self) -> impl Iterator<Item = Duration> {
         let drain = match self.isolation {
             Isolation::Draining { until, .. } => Some([until, self.answered_at()]),
-            Isolation::None | Isolation::Alone => None,
+            Isolation::Alone { until } => Some([until; 2]),
+            Isolation::None => None,
         };
         self.pulls().filter_map(Pull::overdue_at).chain(drain.into_iter().flatten())
     }

@@ -19,6 +19,7 @@ struct Event {
     failures: u32,
     /// Whether it may be delivered only to a client that holds nothing.
     runs_alone: bool,
+    delivered_at: Duration,
 }
 
 /// A link, and the session at its other end.
@@ -115,6 +116,7 @@ impl World {
         let lock = |offset: usize| {
             let event = &mut self.events[offset];
             event.lock = Some((self.deliveries, self.now + LOCK));
+            event.delivered_at = self.now;
             let (partition, offset) = (event.partition, i64::try_from(offset).unwrap());
             let receipt =
                 QueueReceipt { partition, offset, delivery_id: self.deliveries, generation: 0 };
@@ -216,7 +218,8 @@ impl World {
                 assert!(self.held.insert(receipts::encode(QUEUE, &message.receipt.unwrap())));
             }
             assert!(self.held.len() <= self.machine.in_flight_max);
-            let has_suspect = self.held.iter().any(|text| self.event_of(text).runs_alone);
+            let is_isolated = |it: &Event| it.runs_alone && self.now < it.delivered_at + LOCK;
+            let has_suspect = self.held.iter().any(|text| is_isolated(self.event_of(text)));
             assert!(!has_suspect || self.held.len() == 1, "a suspect does not run alone");
         }
     }

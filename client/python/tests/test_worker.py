@@ -2,7 +2,9 @@ import asyncio
 import sys
 import threading
 import time
+from contextlib import contextmanager
 from datetime import UTC, datetime
+from functools import partial
 from itertools import islice
 from queue import Queue
 from types import SimpleNamespace
@@ -14,14 +16,14 @@ from pydantic import BaseModel, Field
 from support import TIMEOUT_S, Order, cli, counts, process, proxy, until
 
 import highwater_client as hw
-from highwater_client import _patching, _session, _trace
+from highwater_client import _patching, _requests, _session, _trace
 from highwater_client import _proto as pb
 from highwater_client.testing import running
 
 
 @pytest.fixture(autouse=True)
 def short_polls(monkeypatch):
-    monkeypatch.setattr(_session, "_RECEIVE_WAIT_MS", 50)
+    monkeypatch.setattr(_requests, "_RECEIVE_WAIT_MS", 50)
 
 
 def take(client, queue, count):
@@ -221,7 +223,7 @@ def declare_queue_with_suspect(broker, client, name, lock="30s"):
     client.publish(name, "suspect")
     request = pb.QueueServiceReceiveRequest(queue=name, wait_ms_max=1000)
     for _ in range(2):
-        until(lambda: client._transport.call(_session._RECEIVE, request).messages)
+        until(lambda: client._transport.call(_requests._RECEIVE, request).messages)
     until(lambda: counts(broker, name)["ready"] == 1)
     cli(broker.servers, "queue", "alter", name, f"--lock={lock}")
 
@@ -260,33 +262,48 @@ def test_hung_job_that_runs_alone_does_not_stop_the_others(broker, client, name)
         proceed.set()
 
 
-def test_hung_job_makes_the_worker_release_a_suspect(broker, client, name, monkeypatch):
-    release = _session._RELEASE_SUSPECT._replace(delay_ms=100)
-    monkeypatch.setattr(_session, "_RELEASE_SUSPECT", release)
-    monkeypatch.setattr(_session, "_WAITING_S_MAX", 0.1)
+@contextmanager
+def suspect_beside_a_job(broker, client, name):
+    """Runs a worker that gets a suspect during the job "first", which lasts until `proceed`."""
     declare_queue_with_suspect(broker, client, name)
-    # The test holds the suspect until the other job hangs.
+    # The test holds the suspect until the other job runs.
     request = pb.QueueServiceReceiveRequest(queue=name)
-    (suspect,) = until(lambda: client._transport.call(_session._RECEIVE, request).messages)
+    (suspect,) = until(lambda: client._transport.call(_requests._RECEIVE, request).messages)
     worker, started, proceed = hw.Worker(client, name), Queue(), threading.Event()
 
     @worker.otherwise
     def handle(job):
         started.put((job.value, job.delivery_count))
-        if job.value == b"hangs":
-            proceed.wait()
+        if job.value == b"first":
+            proceed.wait(TIMEOUT_S)
 
     with running(worker):
-        client.publish(name, "hangs")
-        assert started.get(timeout=TIMEOUT_S) == (b"hangs", 1)
-        settle = pb.QueueServiceAcknowledgeRequest(queue=name, queue_id=worker._session.queue.id)
+        client.publish(name, "first")
+        assert started.get(timeout=TIMEOUT_S) == (b"first", 1)
+        settle = pb.QueueServiceAcknowledgeRequest(queue=name, queue_id=worker._requests.queue.id)
         settle.settlements.add(action=pb.SETTLE_ACTION_RELEASE, receipts=[suspect.receipt])
-        assert not client._transport.call(_session._SETTLE, settle).failures
-        until(lambda: worker._session._blockers)
-        client.publish(name, "other")
-        assert started.get(timeout=TIMEOUT_S) == (b"other", 1)
+        assert not client._transport.call(_requests._SETTLE, settle).failures
+        until(lambda: worker._session._suspect)
+        client.publish(name, "next")
+        yield partial(started.get, timeout=TIMEOUT_S), proceed
+
+
+def test_crashing_job_waits_for_a_slow_job(broker, client, name):
+    with suspect_beside_a_job(broker, client, name) as (next_started, proceed):
+        # Longer than an ordinary job waits for a slot.
+        time.sleep(_session._WAITING_S_MAX + 0.3)
         proceed.set()
-        assert started.get(timeout=TIMEOUT_S) == (b"suspect", 3)
+        assert [next_started(), next_started()] == [(b"suspect", 3), (b"next", 1)]
+
+
+def test_hung_job_makes_the_worker_release_a_suspect(broker, client, name, monkeypatch):
+    release = _session._RELEASE_SUSPECT._replace(delay_ms=100)
+    monkeypatch.setattr(_session, "_RELEASE_SUSPECT", release)
+    with suspect_beside_a_job(broker, client, name) as (next_started, proceed):
+        monkeypatch.setattr(_session, "_SUSPECT_WINDOW_S_MAX", 0.1)
+        assert next_started() == (b"next", 1)
+        proceed.set()
+        assert next_started() == (b"suspect", 3)
 
 
 def test_time_limit_cancels_an_async_handler(client, name, caplog):

@@ -14,6 +14,7 @@ from ._errors import (
     WrongOffsetError,
 )
 from ._events import Message, Record, event
+from ._health import WorkerHealth
 from ._jobs import Job, Postpone, Reject, Retry
 from ._publisher import Fence, Published, PublishOptions
 from ._settings import ClientOptions
@@ -45,6 +46,7 @@ __all__ = [
     "Schedule",
     "UnavailableError",
     "Worker",
+    "WorkerHealth",
     "WrongOffsetError",
     "event",
 ]

@@ -49,6 +49,10 @@ class Lock:
         self.duration_s = duration_s
         self.is_lost = self.is_loss_logged = False
 
+    @property
+    def is_live(self) -> bool:
+        return not self.is_lost and time.monotonic() <= self.renewed_at + self.duration_s
+
 
 class Job(Record):
     """One delivery of an event to a worker.
@@ -68,8 +72,7 @@ class Job(Record):
 
         A long handler should check this and raise.
         """
-        lock = self._lock
-        return lock.is_lost or time.monotonic() > lock.renewed_at + lock.duration_s
+        return not self._lock.is_live
 
 
 def _to_delay_ms(delay: Duration) -> int:

@@ -51,6 +51,11 @@ class Pool:
 
 def in_thread(pool: Pool, function: Callable[[], T]) -> asyncio.Future[T]:
     """Like `asyncio.to_thread`, in a thread of `pool`."""
+    return asyncio.wrap_future(submit(pool, function))
+
+
+def submit(pool: Pool, function: Callable[[], T]) -> Future[T]:
+    """Runs a function in a thread of `pool`, with the caller's context variables."""
     context = contextvars.copy_context()
     future: Future[T] = Future()
 
@@ -66,4 +71,4 @@ def in_thread(pool: Pool, function: Callable[[], T]) -> asyncio.Future[T]:
             future.set_exception(error)
 
     pool.start(run)
-    return asyncio.wrap_future(future)
+    return future

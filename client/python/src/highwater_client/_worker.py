@@ -5,37 +5,36 @@ import contextvars
 import inspect
 import logging
 import threading
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Concatenate, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, NoReturn, ParamSpec, TypeVar, overload
 
-from . import _patching, _signals, _trace
+from . import _middleware, _patching, _signals, _trace
 from . import _proto as pb
 from ._async_client import AsyncClient
 from ._client import Client
 from ._events import adapter, check_type_name, type_name
+from ._health import WorkerHealth
 from ._jobs import Job, Outcome, Postpone, Reject, Retry
+from ._requests import QueueRequests
 from ._session import Session, log_fatal, logger
-from ._threads import Pool, in_thread
+from ._threads import Pool, in_thread, submit
 from ._time import Duration, to_seconds
 
 E = TypeVar("E")
 P = ParamSpec("P")
 R = TypeVar("R")
+M = TypeVar("M", bound=_middleware.Middleware)
+A = TypeVar("A", bound=_middleware.AsyncMiddleware)
 
 _ACKNOWLEDGE = Outcome(pb.SETTLE_ACTION_ACKNOWLEDGE)
 _RELEASE_UNHANDLED = Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=5_000)
 _REASON_BYTES_MAX = 1_024
 # Keeps a renewal below the broker's limit of 10,000 receipts.
 _JOBS_MAX = 4_000
-
-
-class _Unhandled(Retry):
-    pass
 
 
 @dataclass(frozen=True)
@@ -80,10 +79,17 @@ class _BaseWorker(ABC):
         transport = (client.blocking if isinstance(client, AsyncClient) else client)._transport
         timeout_s = to_seconds("shutdown_timeout", shutdown_timeout)
         self._time_limit_s = _to_time_limit_s(time_limit)
-        self._session = Session(transport, queue, concurrency, prefetch, timeout_s, self._start)
+        self._requests = QueueRequests(transport, queue)
+        self._session = Session(self._requests, concurrency, prefetch, timeout_s, self._start)
         self._pool = Pool("highwater-handler", concurrency)
         self._handlers: dict[str | None, _Handler] = {}
+        # It does not block, so AsyncWorker needs no thread for it.
+        self._unhandled = _Handler(
+            _fail_unhandled, lambda job: job, False, True, self._time_limit_s
+        )
+        self._chain: tuple[Callable[..., Any], ...] = ()
         self._has_run = False
+        self._start_error: Exception | None = None
 
     @overload
     def on(
@@ -131,6 +137,12 @@ class _BaseWorker(ABC):
         """Makes `run` finish the running jobs and return. Any thread or handler may call it."""
         self._session.stop()
 
+    def health(self) -> WorkerHealth:
+        """Returns the worker's condition without blocking. Any thread may call it at any time."""
+        if error := self._start_error:
+            return WorkerHealth("failed", 0, error)
+        return self._session.health()
+
     @abstractmethod
     def _start(self, job: Job) -> None: ...
 
@@ -154,14 +166,21 @@ class _BaseWorker(ABC):
         self._handlers[name] = _Handler(function, decode, takes_job, is_async, time_limit_s)
         return function
 
+    def _use(self, middleware: Callable[..., object], *, is_async: bool) -> None:
+        if not _accepts(middleware, 2):
+            raise TypeError("middleware must take (job, call_next)")
+        _middleware.check_kind(middleware, is_async=is_async)
+        self._chain += (middleware,)
+
+    def _find(self, job: Job) -> _Handler:
+        return self._handlers.get(job.type) or self._handlers.get(None) or self._unhandled
+
     def _begin(self, job: Job) -> _Handler:
         """Returns the job's handler, and starts its time limit."""
-        if handler := self._handlers.get(job.type) or self._handlers.get(None):
-            if handler.time_limit_s:
-                self._session.limit(job, handler.time_limit_s)
-            return handler
-        what = f"the type {job.type!r}" if job.type else "an event without ce_type"
-        raise _Unhandled(f"the worker has no handler for {what}")
+        handler = self._find(job)
+        if handler.time_limit_s:
+            self._session.limit(job, handler.time_limit_s)
+        return handler
 
     def _check_runnable(self) -> None:
         _patching.check_worker()
@@ -175,9 +194,11 @@ class _BaseWorker(ABC):
         try:
             self._check_runnable()
         except Exception as error:
-            log_fatal(self._session.queue.name, error)
+            log_fatal(self._requests.queue.name, error)
+            if not self._has_run:
+                self._start_error = error
             raise
-        self._has_run = True
+        self._has_run, self._start_error = True, None
         self._context = contextvars.copy_context()
         with closing(self._pool), _signals.stopping(self.stop) if handle_signals else nullcontext():
             yield
@@ -212,7 +233,8 @@ class _BaseWorker(ABC):
         )
         if isinstance(error, Reject):
             return Outcome(pb.SETTLE_ACTION_REJECT, reason)
-        if isinstance(error, _Unhandled) and self._session.queue.settings["on_failure"] == "drop":
+        drops_failures = self._requests.queue.settings["on_failure"] == "drop"
+        if drops_failures and self._find(job) is self._unhandled:
             return _RELEASE_UNHANDLED
         delay_ms = error.delay_ms if isinstance(error, Retry) else None
         return Outcome(pb.SETTLE_ACTION_RETRY, reason, delay_ms)
@@ -220,6 +242,15 @@ class _BaseWorker(ABC):
 
 class Worker(_BaseWorker):
     """Runs a queue's jobs in threads."""
+
+    def use(self, middleware: M) -> M:
+        """Wraps every job in `middleware(job, call_next)`. The first one registered is outermost.
+
+        `call_next()` decodes the event, runs the handler, and raises their exceptions. Returning
+        without calling it acknowledges the job. An exception can be replaced, but not suppressed.
+        """
+        self._use(middleware, is_async=False)
+        return middleware
 
     def run(self, *, handle_signals: bool = True) -> None:
         """Works until `stop`, or in the main thread until SIGTERM or SIGINT.
@@ -239,12 +270,20 @@ class Worker(_BaseWorker):
 
     def _handle(self, job: Job) -> None:
         with self._settling(job):
-            if inspect.isawaitable(self._begin(job)(job)):
-                raise TypeError("the handler returned an awaitable, which needs AsyncWorker")
+            _middleware.call(self._chain, job, partial(self._call, self._begin(job), job))
+
+    def _call(self, handler: _Handler, job: Job) -> None:
+        if inspect.isawaitable(handler(job)):
+            raise TypeError("the handler returned an awaitable, which needs AsyncWorker")
 
 
 class AsyncWorker(_BaseWorker):
     """Runs a queue's jobs as tasks of the current event loop, and plain functions in threads."""
+
+    def use(self, middleware: A) -> A:
+        """Like `Worker.use`, for an `async def` that awaits `call_next()`."""
+        self._use(middleware, is_async=True)
+        return middleware
 
     async def run(self, *, handle_signals: bool = True) -> None:
         """Like `Worker.run`. Cancelling it also stops the worker gracefully.
@@ -254,6 +293,7 @@ class AsyncWorker(_BaseWorker):
         with self._running(handle_signals), closing(Pool("highwater-worker", 1)) as pool:
             self._loop, self._loop_thread = asyncio.get_running_loop(), threading.get_ident()
             self._tasks: set[asyncio.Task[None]] = set()
+            self._has_ended = False
             session = in_thread(pool, self._session.run)
             try:
                 while not session.done():
@@ -263,6 +303,7 @@ class AsyncWorker(_BaseWorker):
                 try:
                     await session
                 finally:
+                    self._has_ended = True
                     for task in self._tasks:
                         task.cancel()
 
@@ -279,26 +320,40 @@ class AsyncWorker(_BaseWorker):
 
     async def _handle(self, job: Job) -> None:
         with self._settling(job):
-            handler, started_at = self._begin(job), time.monotonic()
-            call = partial(handler, job)
-            result = call() if handler.is_async else await in_thread(self._pool, call)
-            if not inspect.isawaitable(result):
-                return
-            if handler.time_limit_s is None:
-                await result
-                return
-            # Cancelling the wait for a thread would free a slot that is still in use.
-            left_s = started_at + handler.time_limit_s - time.monotonic()
-            timer = self._loop.call_later(left_s, self._cancel, job, asyncio.current_task())
+            handler, timer = self._begin(job), None
+            if limit_s := handler.time_limit_s:
+                timer = self._loop.call_later(limit_s, self._cancel, job, asyncio.current_task())
             try:
-                await result
+                await _middleware.call_async(self._chain, job, partial(self._call, handler, job))
             finally:
-                timer.cancel()
+                if timer:
+                    timer.cancel()
+
+    async def _call(self, handler: _Handler, job: Job) -> None:
+        result = handler(job) if handler.is_async else await self._call_in_thread(handler, job)
+        if inspect.isawaitable(result):
+            await result
+
+    async def _call_in_thread(self, handler: _Handler, job: Job) -> object:
+        thread = submit(self._pool, partial(handler, job))
+        try:
+            return await asyncio.wrap_future(thread)
+        except asyncio.CancelledError:
+            # A thread cannot be cancelled, so returning now would free a slot that is still in use.
+            while not thread.done() and not self._has_ended:
+                with suppress(Exception, asyncio.CancelledError):
+                    await asyncio.wrap_future(thread)
+            raise
 
     def _cancel(self, job: Job, task: asyncio.Task[Any] | None) -> None:
         assert task
         self._session.time_out(job)
         task.cancel()
+
+
+def _fail_unhandled(job: Job) -> NoReturn:
+    what = f"the type {job.type!r}" if job.type else "an event without ce_type"
+    raise Retry(f"the worker has no handler for {what}")
 
 
 def _to_time_limit_s(time_limit: Duration | None) -> float | None:

@@ -1,0 +1,121 @@
+"""A worker's requests to its queue. Each is sent once, and the caller retries it."""
+
+import os
+import socket
+import time
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+
+from . import _proto as pb
+from ._errors import UnavailableError
+from ._jobs import Job, Lock, Outcome
+from ._time import to_seconds
+from ._transport import ATTEMPT_TIMEOUT_S, Method, Transport
+
+_GET = Method("QueueService/Get", pb.QueueServiceGetResponse)
+_RECEIVE = Method("QueueService/Receive", pb.QueueServiceReceiveResponse)
+_SETTLE = Method("QueueService/Acknowledge", pb.QueueServiceAcknowledgeResponse, writes=True)
+
+# A cancelled receive could leave jobs locked, so a shutdown waits for it.
+_RECEIVE_WAIT_MS = 1_000
+_SETTINGS_AGE_S_MAX = 5
+# Below this feature level, a new leader keeps only the locks that are renewed within 2 s.
+_STORED_LOCKS_LEVEL = 7
+
+
+class QueueRequests:
+    """Sends the requests, and keeps what their responses show about the queue and the cluster.
+
+    Attributes:
+        queue: The queue's definition. It has no ID before the first response.
+        lock_s: The duration of a renewed lock.
+        outage: The retriable error of the latest request, unless that succeeded.
+    """
+
+    def __init__(self, transport: Transport, queue: str):
+        self.queue = pb.Queue(name=queue)
+        self.lock_s = 1.0
+        self.outage: UnavailableError | None = None
+        self._transport = transport
+        self._worker = f"{transport.settings.client_id}@{socket.gethostname()}:{os.getpid()}"
+        self._refresh_at = 0.0
+
+    @property
+    def stores_locks(self) -> bool:
+        """Whether locks survive a change of leader without frequent renewals."""
+        return self._transport.feature_level >= _STORED_LOCKS_LEVEL
+
+    def refresh_if_due(self) -> None:
+        """Reads the queue's settings, and discovers the nodes."""
+        if self.queue.id and time.monotonic() < self._refresh_at:
+            return
+        request = pb.QueueServiceGetRequest(name=self.queue.name, definition_only=True)
+        try:
+            with self._noting_outage():
+                self._transport.refresh()
+                queue = self._transport.attempt(_GET, request, ATTEMPT_TIMEOUT_S)[0].queue
+        finally:
+            self._refresh_at = time.monotonic() + _SETTINGS_AGE_S_MAX
+        self.outage = None
+        # With the first ID, the broker rejects this worker's receipts if the queue is re-created.
+        queue.id = self.queue.id or queue.id
+        self.queue, self.lock_s = queue, to_seconds("lock", queue.settings["lock"])
+
+    def receive(self, count: int) -> tuple[list[Job], bool]:
+        """Returns up to `count` jobs, and whether the only one must run alone."""
+        request = pb.QueueServiceReceiveRequest(
+            queue=self.queue.name,
+            queue_id=self.queue.id,
+            count_max=count,
+            wait_ms_max=_RECEIVE_WAIT_MS,
+            worker=self._worker,
+        )
+        timeout_s = _RECEIVE_WAIT_MS / 1000 + ATTEMPT_TIMEOUT_S
+        with self._noting_outage():
+            response, call = self._transport.attempt(_RECEIVE, request, timeout_s)
+        self.outage = None
+        now, topic, lock_s = time.monotonic(), response.topic, response.lock_ms / 1000
+        jobs = [Job(topic, it, Lock(it.receipt, now, lock_s)) for it in response.messages]
+        return jobs, bool(jobs) and ("highwater-must-drain", "true") in call.initial_metadata()
+
+    def settle(
+        self, outcomes: Mapping[Lock, Outcome], timeout_s: float = ATTEMPT_TIMEOUT_S
+    ) -> dict[Lock, pb.ErrorDetail]:
+        """Returns the error of each lock whose action failed."""
+        receipts = defaultdict(list)
+        for lock, outcome in outcomes.items():
+            receipts[outcome].append(pb.QueueReceipt.FromString(lock.receipt))
+        request = pb.QueueServiceAcknowledgeRequest(queue=self.queue.name, queue_id=self.queue.id)
+        for outcome, same in receipts.items():
+            request.settlements.add(receipts=same, **outcome._asdict())
+        address = self._transport.address
+        with self._noting_outage():
+            response, _ = self._transport.attempt(
+                _SETTLE, request, min(timeout_s, ATTEMPT_TIMEOUT_S)
+            )
+        self.outage = outage = first_retriable(it.error for it in response.failures)
+        if outage:
+            # The node may be cut off from the leaders.
+            self._transport.fail_over(address)
+        errors = {
+            receipt.SerializeToString(): failure.error
+            for failure in response.failures
+            for receipt in failure.receipts
+        }
+        return {lock: errors[lock.receipt] for lock in outcomes if lock.receipt in errors}
+
+    @contextmanager
+    def _noting_outage(self) -> Iterator[None]:
+        try:
+            yield
+        except UnavailableError as error:
+            self.outage = error
+            raise
+
+
+def first_retriable(errors: Iterable[pb.ErrorDetail]) -> UnavailableError | None:
+    for error in errors:
+        if error.retriable:
+            return UnavailableError(error.reason, error.message, error.metadata)
+    return None

@@ -2,6 +2,7 @@
 import { setImmediate as nextIteration, setTimeout as sleep } from "node:timers/promises";
 import { HighwaterError, UnavailableError } from "./errors";
 import { SettleAction } from "./generated/protocol";
+import { toHealth, type WorkerHealth } from "./health";
 import { Job } from "./job";
 import { type Lock, Locks, type Outcome, RELEASE } from "./locks";
 import type { QueueSession } from "./session";
@@ -11,13 +12,11 @@ import { required } from "./wire";
 const PREFETCH_WINDOW_MS = 100;
 /** A job that has waited this long for a handler is released to other workers. */
 const WAITING_MS_MAX = 1000;
-/** How long a job that must run alone waits for the worker to become idle. */
-const DRAIN_MS_MAX = 1000;
-/** After that, the job returns this much later, and no other makes the worker wait meanwhile. */
-const DRAIN_BACKOFF_MS = 5000;
-/** Other jobs start once a job has run alone for this long, or for the lock's duration. */
-const ALONE_MS_MAX = 30_000;
-/** The worker fails once aborted handlers have held every slot for this long. */
+/** The longest that a suspect waits for other jobs, and then runs alone. A shorter lock replaces it. */
+const SUSPECT_WINDOW_MS_MAX = 30_000;
+/** Without a delay, the broker would return a suspect with the next response. */
+const RELEASE_SUSPECT: Outcome = { ...RELEASE, delayMs: 5000 };
+/** The worker fails once aborted handlers have held every slot for this long while connected. */
 const STUCK_MS_MAX = 30_000;
 const UNCONFIRMED_MAX = 1000;
 /** After handlers have held the event loop for this long, I/O and timers run before the next one. */
@@ -54,7 +53,6 @@ export class Dispatcher {
   readonly #running = new Set<Lock>();
   /** Since when aborted handlers have held every slot. */
   #stuckSince: number | undefined;
-  #nextDrainAt = 0;
   /** The times of the last two ticks. The event loop has read its sockets in between. */
   #ticks: [number, number] = [0, 0];
   /** When the last `prefetch` finished jobs had started. */
@@ -63,6 +61,7 @@ export class Dispatcher {
   #ticker: NodeJS.Timeout | undefined;
   #shutdownTimer: NodeJS.Timeout | undefined;
   #failure: unknown;
+  #hasStarted = false;
   #hasEnded = false;
   /** Resumes `run`, which is the only caller of `#until`. */
   #wake: (() => void) | undefined;
@@ -78,6 +77,7 @@ export class Dispatcher {
   }
 
   async run(): Promise<void> {
+    this.#hasStarted = true;
     try {
       await this.#session.refresh(this.#stopping.signal);
       this.#keepRefreshing().catch((error: unknown) => this.#fail(error));
@@ -96,6 +96,18 @@ export class Dispatcher {
     this.#stopping.abort();
     this.#shutdownTimer = setTimeout(() => this.#end(), this.#options.shutdownTimeoutMs).unref();
     this.#releaseOverdue();
+  }
+
+  health(): WorkerHealth {
+    const running = this.#running.size;
+    const failure = this.#failure as Error | undefined;
+    if (this.#hasEnded || (this.#isStopping && !this.#hasStarted))
+      return toHealth(failure ? "failed" : "stopped", running, failure);
+    if (this.#isStopping) return toHealth("stopping", running, failure);
+    const { hasConnected, outage } = this.#session;
+    if (!hasConnected) return toHealth("starting", running, outage);
+    if (outage) return toHealth("disconnected", running, outage);
+    return toHealth(this.#isStuck ? "stuck" : "running", running);
   }
 
   get #isStopping(): boolean {
@@ -152,10 +164,17 @@ export class Dispatcher {
     return this.#running.size < this.#options.concurrency;
   }
 
+  get #isStuck(): boolean {
+    return !this.#hasFreeSlot && [...this.#running].every((lock) => lock.isAborted);
+  }
+
   /** Only a restart frees the slot of a handler that ignores its signal. */
   #failIfStuck(now: number): void {
-    if (this.#isStopping || this.#hasFreeSlot) return;
-    for (const lock of this.#running) if (!lock.isAborted) return;
+    // An outage costs healthy handlers their locks, and a restart would not end it.
+    if (this.#isStopping || this.#session.outage || !this.#isStuck) {
+      this.#stuckSince = undefined;
+      return;
+    }
     this.#stuckSince ??= now;
     if (now - this.#stuckSince < STUCK_MS_MAX) return;
     const message = `every slot has been held for ${STUCK_MS_MAX / 1000} s by a handler that exceeded its time limit or lost its lock; restart the process, and make handlers stop when job.signal aborts`;
@@ -187,13 +206,13 @@ export class Dispatcher {
     // The response may have waited in its socket while handlers blocked the event loop.
     const lockedAt = Math.max(requestedAt, this.#ticks[0]);
     const receipts = messages.map((message) => required(message.receipt));
-    const startBy = mustDrain ? Infinity : performance.now() + WAITING_MS_MAX;
+    const startBy = performance.now() + WAITING_MS_MAX;
     const received = this.#locks.add(receipts, lockMs, lockedAt).map((lock, index) => ({
       job: new Job(topic, required(messages[index]), lock),
       lock,
       startBy,
     }));
-    if (mustDrain) await this.#runAlone(received);
+    if (mustDrain && received.length === 1) await this.#runAlone(required(received[0]));
     else this.#enqueue(received);
   }
 
@@ -204,31 +223,20 @@ export class Dispatcher {
   }
 
   /**
-   * Keeps a job that may crash the process from taking others with it. Both waits are bounded,
-   * because any handler can hang. Aborted handlers do not count: a crash costs their jobs nothing.
+   * Keeps a suspect, a job that may crash the process, from taking others with it. Nothing is received
+   * meanwhile. Both waits are bounded, because any handler can hang.
    */
-  async #runAlone(received: Waiting[]): Promise<void> {
-    const isIdle = () =>
-      this.#hasFreeSlot &&
-      this.#locks.liveCount === received.filter(({ lock }) => !lock.isLost).length;
-    const mayDrain = performance.now() >= this.#nextDrainAt;
-    if (mayDrain) await this.#pauseUntil(isIdle, DRAIN_MS_MAX);
-    if (this.#isStopping || isIdle()) {
-      this.#enqueue(received);
-      const aloneMs = Math.min(this.#session.lockMs, ALONE_MS_MAX);
-      await this.#pauseUntil(() => this.#locks.liveCount === 0, aloneMs);
-      return;
-    }
-    if (mayDrain) this.#nextDrainAt = performance.now() + DRAIN_BACKOFF_MS;
-    // Without a delay, the broker would return the job in the next response.
-    for (const { lock } of received)
-      this.#locks.settle(lock, { ...RELEASE, delayMs: DRAIN_BACKOFF_MS });
-  }
-
-  /** Waits for `condition`, a shutdown, or the first tick after `timeoutMs`. */
-  #pauseUntil(condition: () => boolean, timeoutMs: number): Promise<void> {
-    const deadline = performance.now() + timeoutMs;
-    return this.#until(() => this.#isStopping || condition() || performance.now() >= deadline);
+  async #runAlone({ job, lock }: Waiting): Promise<void> {
+    const windowMs = Math.min(this.#session.lockMs, SUSPECT_WINDOW_MS_MAX);
+    const hasPassed = (since: number) => performance.now() - since > windowMs;
+    // The suspect was received last, so it is the oldest only if it is alone.
+    const oldest = () =>
+      this.#isStopping || lock.isLost ? lock : required(this.#locks.oldestLive);
+    await this.#until(() => oldest() === lock || hasPassed(oldest().receivedAt));
+    if (oldest() !== lock) return this.#locks.settle(lock, RELEASE_SUSPECT);
+    const startedAt = performance.now();
+    this.#enqueue([{ job, lock, startBy: startedAt + WAITING_MS_MAX }]);
+    await this.#until(() => this.#isStopping || !this.#locks.oldestLive || hasPassed(startedAt));
   }
 
   /** Releases a job that must not start any more, and returns whether it did. */

@@ -14,7 +14,9 @@ export {
   WrongOffsetError,
 } from "./errors";
 export { defineEvent, type EventType, type EventTypeOptions, type NewEvent } from "./events";
+export type { WorkerHealth } from "./health";
 export { type Job, Postpone, Reject, Retry } from "./job";
+export type { Middleware } from "./middleware";
 export type { Conditions, Fence, Published } from "./publisher";
 export type { ReceivedEvent } from "./received";
 export type { RecurringOptions, Schedule, ScheduleOptions } from "./schedules";

@@ -10,7 +10,7 @@ import {
   type SettlementFailure,
 } from "./generated/protocol";
 import type { QueueSession } from "./session";
-import { Standby } from "./standby";
+import { type Plan, Standby } from "./standby";
 import { type Init, required } from "./wire";
 
 const OUTCOMES_PER_REQUEST_MAX = 1000;
@@ -33,6 +33,7 @@ const EXTEND: Outcome = { action: SettleAction.SETTLE_ACTION_EXTEND };
 
 /** The lock of one delivery. Its times are those of `performance.now()`. */
 export class Lock {
+  readonly receivedAt = performance.now();
   renewAt: number;
   expiresAt: number;
   /** When the latest confirmed renewal was sent. */
@@ -106,18 +107,17 @@ export class Locks {
     return this.#held.size;
   }
 
-  /** The number of those jobs that a crash would cost a delivery. */
-  get liveCount(): number {
-    let count = 0;
-    for (const lock of this.#held) if (!lock.isLost) count++;
-    return count;
+  /** The oldest of those jobs that a crash would cost a delivery. */
+  get oldestLive(): Lock | undefined {
+    for (const lock of this.#held) if (!lock.isLost) return lock;
+    return undefined;
   }
 
   add(receipts: QueueReceipt[], lockMs: number, lockedAt: number): Lock[] {
     const renewAt = lockedAt + this.#session.renewalMs;
     const locks = receipts.map((receipt) => new Lock(receipt, renewAt, lockedAt + lockMs));
     for (const lock of locks) this.#held.add(lock);
-    this.#planStandby(locks);
+    this.#addToStandby(locks);
     return locks;
   }
 
@@ -130,9 +130,9 @@ export class Locks {
 
   /** Starts the renewals that are due, and marks the locks that have expired. */
   renew(now: number): void {
-    for (const { locks, sentAt, failures } of this.#standby?.reset() ?? [])
+    for (const { locks, sentAt, failures } of this.#standby?.collect() ?? [])
       this.#recordRenewal(locks, sentAt, errorsByLock(locks, failures));
-    this.#planStandby([...this.#held].filter((lock) => lock.renewAt !== Infinity));
+    this.#updateStandby();
     const due = [];
     for (const lock of this.#held) {
       if (now >= lock.expiresAt) lock.lose("it could not be renewed in time");
@@ -158,16 +158,32 @@ export class Locks {
     this.#standby?.close();
   }
 
-  #planStandby(locks: Lock[]): void {
+  #updateStandby(): void {
+    const renewable = [...this.#held].filter((lock) => lock.renewAt !== Infinity);
+    // Every lock was added on its receipt, so the same number means the same locks.
+    if (this.#standby?.only?.length === renewable.length) {
+      this.#standby.postpone(this.#standbyPlan());
+    } else {
+      this.#standby?.clear();
+      this.#addToStandby(renewable);
+    }
+  }
+
+  #addToStandby(locks: Lock[]): void {
     if (locks.length === 0) return;
-    const { lockMs, renewalMs } = this.#session;
+    const frame = this.#session.encode([{ ...EXTEND, receipts: locks.map((it) => it.receipt) }]);
     this.#standby ??= new Standby(this.#listener.onError);
-    this.#standby.add(locks, {
-      ...this.#session.prepare([{ ...EXTEND, receipts: locks.map((lock) => lock.receipt) }]),
+    this.#standby.add(locks, frame, this.#standbyPlan());
+  }
+
+  #standbyPlan(): Plan {
+    const { endpoint, lockMs, renewalMs } = this.#session;
+    return {
+      endpoint,
       intervalMs: Math.max(renewalMs / 2, STANDBY_INTERVAL_MS_MIN),
       // Each handler may block for half of the lock.
       durationMs: (Math.min(this.#concurrency, this.#held.size) * lockMs) / 2,
-    });
+    };
   }
 
   async #extend(locks: Lock[], sentAt: number): Promise<void> {

@@ -2,7 +2,7 @@
 import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import type { CallOptions, Cluster, Endpoint } from "./cluster";
-import type { HighwaterError } from "./errors";
+import { type HighwaterError, toError } from "./errors";
 import type { Int64, QueueMessage, Settlement, SettlementFailure } from "./generated/protocol";
 import { encodeRequest, type Init, required, toNumber } from "./wire";
 
@@ -26,6 +26,8 @@ export class QueueSession {
   /** The duration of a renewed lock. */
   lockMs = Infinity;
   dropsFailures = false;
+  /** The retriable error of the latest request, unless that succeeded. */
+  outage: HighwaterError | undefined;
   readonly #cluster: Cluster;
   readonly #queue: string;
   readonly #worker: string;
@@ -46,6 +48,15 @@ export class QueueSession {
     setMaxListeners(0, this.#closed.signal);
   }
 
+  get hasConnected(): boolean {
+    return this.#queueId !== undefined;
+  }
+
+  /** Where another thread sends the result of `encode`. */
+  get endpoint(): Endpoint {
+    return this.#cluster.endpoint("QueueService/Acknowledge");
+  }
+
   /** How often a lock must be renewed. */
   get renewalMs(): number {
     return Math.min(
@@ -64,10 +75,12 @@ export class QueueSession {
       options,
     );
     const { id, topic, settings } = required(response.queue);
+    this.outage = undefined;
     this.#queueId ??= id;
     this.lockMs = parseDuration(required(settings.lock));
     this.dropsFailures = settings.on_failure === "drop";
     const { broker } = await this.#cluster.metadata(topic, options);
+    this.outage = undefined;
     this.#storesLocks = required(broker).featureLevel >= STORED_LOCKS_LEVEL;
   }
 
@@ -86,6 +99,7 @@ export class QueueSession {
       waitMs: RECEIVE_WAIT_MS,
       onHeaders: (headers) => (mustDrain = headers["highwater-must-drain"] === "true"),
     });
+    this.outage = undefined;
     this.#lastLockMs = toNumber(lockMs);
     this.lockMs = Math.max(this.lockMs, this.#lastLockMs);
     return { topic, messages, lockMs: this.#lastLockMs, mustDrain };
@@ -100,14 +114,15 @@ export class QueueSession {
       ...this.#persistently(),
       ...options,
     });
+    const retriable = response.failures.find(({ error }) => error?.retriable)?.error;
+    this.outage = retriable ? toError(retriable) : undefined;
     return response.failures;
   }
 
   /** Encodes the request of `acknowledge`, for another thread to send. */
-  prepare(settlements: Init<Settlement>[]): { endpoint: Endpoint; frame: Buffer } {
-    const method = "QueueService/Acknowledge";
+  encode(settlements: Init<Settlement>[]): Buffer {
     const request = { queue: this.#queue, queueId: this.#queueId, settlements };
-    return { endpoint: this.#cluster.endpoint(method), frame: encodeRequest(method, request) };
+    return encodeRequest("QueueService/Acknowledge", request);
   }
 
   /** Cancels every request. */
@@ -117,6 +132,7 @@ export class QueueSession {
 
   #persistently(until?: AbortSignal): CallOptions {
     const shouldRetry = (error: HighwaterError) => {
+      this.outage = error;
       if (performance.now() >= this.#reportAt) {
         this.#reportAt = performance.now() + REPORT_INTERVAL_MS;
         this.#onError(error);

@@ -2,71 +2,82 @@
 //
 // Node runs all ready callbacks before the next timer or HTTP/2 write, so the blocks of concurrent
 // handlers add up, and no code on their thread can send a renewal in between.
-import type { IncomingHttpHeaders } from "node:http2";
-import { MessageChannel, receiveMessageOnPort, Worker as Thread } from "node:worker_threads";
+import type * as Http2 from "node:http2";
+import {
+  MessageChannel,
+  type MessagePort,
+  receiveMessageOnPort,
+  Worker as Thread,
+} from "node:worker_threads";
 import { messageOf } from "./checks";
 import type { Endpoint } from "./cluster";
 import { HighwaterError } from "./errors";
 import type { SettlementFailure } from "./generated/protocol";
 import { decodeResponse } from "./wire";
 
-/** A renewal that the thread sends if the event loop stops. */
+/** Where and when the thread sends its renewals if the event loop stops. */
 export interface Plan {
   endpoint: Endpoint;
-  /** An encoded Acknowledge request. */
-  frame: Buffer;
   intervalMs: number;
   /** The thread gives up after this long, so that an endless loop does not keep its locks. */
   durationMs: number;
 }
 
+type Command =
+  | { type: "add"; plan: Plan; id: number; frame: Uint8Array }
+  | { type: "postpone"; plan: Plan }
+  | { type: "clear" };
+
 interface Reply {
   id: number;
   /** By `process.hrtime`, which threads share. */
   sentAt: bigint;
-  headers: IncomingHttpHeaders;
-  body: Uint8Array;
+  headers: Http2.IncomingHttpHeaders;
+  chunks: Uint8Array[];
 }
 
-/** The thread's program. It is text, because a bundler would omit a file and rewrite a function. */
-const PROGRAM = `
-const http2 = require("node:http2");
-const { port } = require("node:worker_threads").workerData;
-const frames = new Map();
-let plan, timer;
+/**
+ * The thread's program. It is passed as text, because a bundler would omit a file. So it can use only
+ * its parameters and globals, and no syntax for which a bundler inserts a helper: no named inner
+ * function (esbuild's `keepNames`), spread or `async`.
+ */
+function program(http2: typeof Http2, port: MessagePort): void {
+  const frames = new Map<number, Uint8Array>();
+  let plan: Plan;
+  let timer: NodeJS.Timeout | undefined;
 
-port.on("message", (message) => {
-  if (!message) {
-    frames.clear();
-    return clearInterval(timer);
-  }
-  plan = message;
-  if (frames.size === 0) {
+  port.on("message", (command: Command) => {
+    if (command.type === "add") {
+      frames.set(command.id, command.frame);
+    } else {
+      clearInterval(timer);
+      timer = undefined;
+    }
+    if (command.type === "clear") return frames.clear();
+    plan = command.plan;
     const since = performance.now();
-    timer = setInterval(() => performance.now() - since < plan.durationMs && renew(), plan.intervalMs);
-  }
-  frames.set(plan.id, plan.frame);
-});
+    timer ??= setInterval(() => {
+      if (performance.now() - since >= plan.durationMs) return;
+      // A failure needs no handling: the next interval tries again, and the worker reports a lost lock.
+      const { url, tls, headers } = plan.endpoint;
+      const session = http2.connect(url, Object.assign({}, tls)).on("error", () => undefined);
+      setTimeout(() => session.destroy(), Math.max(2 * plan.intervalMs, 5000));
+      frames.forEach((frame, id) => {
+        const reply: Reply = { id, sentAt: process.hrtime.bigint(), headers: {}, chunks: [] };
+        session
+          .request(headers)
+          .on("error", () => undefined)
+          .on("response", (received) => Object.assign(reply.headers, received))
+          .on("trailers", (received) => Object.assign(reply.headers, received))
+          .on("data", (chunk: Buffer) => reply.chunks.push(chunk))
+          .on("end", () => port.postMessage(reply))
+          .end(frame);
+      });
+    }, plan.intervalMs);
+  });
+}
 
-function renew() {
-  // A failure needs no handling: the next interval tries again, and the worker reports a lost lock.
-  const ignore = () => {};
-  const { url, tls, headers } = plan.endpoint;
-  const session = http2.connect(url, { ...tls }).on("error", ignore);
-  setTimeout(() => session.destroy(), Math.max(2 * plan.intervalMs, 5000));
-  for (const [id, frame] of frames) {
-    const reply = { id, sentAt: process.hrtime.bigint(), headers: {} };
-    const chunks = [];
-    session
-      .request(headers)
-      .on("error", ignore)
-      .on("response", (received) => Object.assign(reply.headers, received))
-      .on("trailers", (received) => Object.assign(reply.headers, received))
-      .on("data", (chunk) => chunks.push(chunk))
-      .on("end", () => port.postMessage({ ...reply, body: Buffer.concat(chunks) }))
-      .end(frame);
-  }
-}`;
+const SOURCE = `(${program})(require("node:http2"), require("node:worker_threads").workerData.port)`;
 
 /** Controls the thread. `T` identifies the locks of a renewal. */
 export class Standby<T> {
@@ -85,7 +96,7 @@ export class Standby<T> {
     try {
       // Without the process's options and environment, the thread preloads none of its modules.
       const options = { eval: true, execArgv: [], env: {} };
-      this.#thread = new Thread(PROGRAM, {
+      this.#thread = new Thread(SOURCE, {
         ...options,
         workerData: { port },
         transferList: [port],
@@ -97,35 +108,53 @@ export class Standby<T> {
     }
   }
 
-  /** Adds a renewal, which the thread repeats until `reset`. */
-  add(locks: T, plan: Plan): void {
-    const id = this.#nextId++;
-    this.#planned.set(id, locks);
-    this.#port.postMessage({ id, ...plan });
+  /** The locks of the only renewal, unless there are several or none. */
+  get only(): T | undefined {
+    return this.#planned.size === 1 ? this.#planned.get(this.#nextId - 1) : undefined;
   }
 
-  /** Cancels all renewals, and returns the responses to those that were sent. */
-  reset(): { locks: T; sentAt: number; failures: SettlementFailure[] }[] {
+  /** Adds an encoded Acknowledge request, which the thread repeats until `clear`. */
+  add(locks: T, frame: Buffer, plan: Plan): void {
+    const id = this.#nextId++;
+    this.#planned.set(id, locks);
+    this.#post({ type: "add", plan, id, frame });
+  }
+
+  /** Keeps the renewals, and restarts the thread's wait, because the event loop is running. */
+  postpone(plan: Plan): void {
+    this.#post({ type: "postpone", plan });
+  }
+
+  clear(): void {
+    if (this.#planned.size > 0) this.#post({ type: "clear" });
+    this.#planned.clear();
+  }
+
+  /** Returns the responses to the renewals that were sent since the last call. */
+  collect(): { locks: T; sentAt: number; failures: SettlementFailure[] }[] {
     const renewals = [];
     for (let next; (next = receiveMessageOnPort(this.#port));) {
-      const { id, sentAt, headers, body } = next.message as Reply;
+      const { id, sentAt, headers, chunks } = next.message as Reply;
       const locks = this.#planned.get(id);
       if (locks === undefined) continue;
       try {
-        const { failures } = decodeResponse("QueueService/Acknowledge", headers, Buffer.from(body));
+        const body = Buffer.concat(chunks);
+        const { failures } = decodeResponse("QueueService/Acknowledge", headers, body);
         const ageMs = Number(process.hrtime.bigint() - sentAt) / 1e6;
         renewals.push({ locks, sentAt: performance.now() - ageMs, failures });
       } catch {
         // The worker's own renewal is due, and reports an error that persists.
       }
     }
-    if (this.#planned.size > 0) this.#port.postMessage(null);
-    this.#planned.clear();
     return renewals;
   }
 
   close(): void {
     this.#port.close();
     void this.#thread?.terminate();
+  }
+
+  #post(command: Command): void {
+    this.#port.postMessage(command);
   }
 }

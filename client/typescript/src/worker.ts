@@ -6,8 +6,10 @@ import { Dispatcher } from "./dispatcher";
 import { hasReason, HighwaterError, invalid, InvalidRequestError } from "./errors";
 import { type EventType, validate } from "./events";
 import { SettleAction } from "./generated/protocol";
+import { toHealth, type WorkerHealth } from "./health";
 import { type Job, Postpone, Reject, Retry } from "./job";
 import { ACKNOWLEDGE, type Outcome, RELEASE } from "./locks";
+import { callThrough, type Middleware } from "./middleware";
 import { QueueSession } from "./session";
 import { withTrace } from "./trace";
 
@@ -56,7 +58,9 @@ export class Worker {
   readonly #dispatcher: Dispatcher;
   /** By event type. `undefined` is the key of `otherwise`. */
   readonly #registrations = new Map<string | undefined, Registration>();
+  #chain: readonly Middleware[] = [];
   #run: Promise<void> | undefined;
+  #startError: Error | undefined;
 
   constructor(client: Client, queue: string, options: WorkerOptions = {}) {
     checkText("queue", queue);
@@ -115,6 +119,21 @@ export class Worker {
     return this.#register(undefined, { decode: (job) => job, handler, options });
   }
 
+  /** Wraps every job in `middleware`. The first one registered is outermost. */
+  use(middleware: Middleware): this {
+    if (typeof middleware !== "function") throw invalid("middleware must be a function");
+    // Its jobs would be acknowledged without running.
+    if (types.isGeneratorFunction(middleware)) throw invalid("middleware cannot be a generator");
+    this.#chain = [...this.#chain, middleware];
+    return this;
+  }
+
+  /** Returns the worker's condition without a request, also before and after `run`. */
+  health(): WorkerHealth {
+    if (this.#startError && !this.#run) return toHealth("failed", 0, this.#startError);
+    return this.#dispatcher.health();
+  }
+
   /**
    * Handles jobs until `stop` or a signal. It waits out outages, and rejects only after an error that
    * a retry cannot fix, such as a deleted queue, a revoked key or a hung handler in every slot.
@@ -126,6 +145,7 @@ export class Worker {
           ? "a worker can run only once"
           : "the worker has no handler: call on or otherwise first",
       );
+      this.#startError = error;
       this.#report(error);
       throw error;
     }
@@ -173,35 +193,34 @@ export class Worker {
 
   async #handle(job: Job): Promise<Outcome> {
     const registration = this.#find(job);
-    if (!registration) {
-      const events =
-        job.type === undefined ? "without a type" : `of type ${JSON.stringify(job.type)}`;
-      const retry = this.#fail(
-        job,
-        new HighwaterError("NO_HANDLER", `no handler for events ${events}`),
-        false,
-      );
-      // Such a queue would discard the job after its last retry.
-      return this.#session.dropsFailures ? POSTPONE : retry;
-    }
-    let isDecoded = false;
+    let decodingError: unknown;
+    const call = async () => {
+      if (!registration) throw noHandler(job);
+      let data: unknown;
+      try {
+        data = registration.decode(job);
+        // A handler starts synchronously if it can, so that the dispatcher notices one that blocks.
+        if (data instanceof Promise) data = await data;
+      } catch (error) {
+        decodingError = error;
+        throw error;
+      }
+      await registration.handler(data as never, job);
+    };
     try {
-      const decoded = registration.decode(job);
-      // A handler starts synchronously if it can, so that the dispatcher notices one that blocks.
-      const data: unknown = decoded instanceof Promise ? await decoded : decoded;
-      isDecoded = true;
       const find = (name: string) => job.header(name) ?? job.attribute(name);
       await withTrace({ traceparent: find("traceparent"), tracestate: find("tracestate") }, () =>
-        registration.handler(data as never, job),
+        callThrough(this.#chain, job, call),
       );
       return ACKNOWLEDGE;
     } catch (error) {
       if (error instanceof Postpone) return { ...RELEASE, delayMs: error.delayMs };
-      return this.#fail(
-        job,
-        error,
-        error instanceof Reject || (!isDecoded && error instanceof InvalidRequestError),
-      );
+      const isFinal =
+        error instanceof Reject ||
+        (error === decodingError && error instanceof InvalidRequestError);
+      const failure = this.#fail(job, error, isFinal);
+      // Such a queue would discard an unhandled job after its last retry.
+      return !registration && !isFinal && this.#session.dropsFailures ? POSTPONE : failure;
     }
   }
 
@@ -231,6 +250,11 @@ export class Worker {
     // A callback that throws or rejects must not cost a job its outcome.
     new Promise((resolve) => resolve((this.#options.onError ?? log)(error, job))).catch(log);
   }
+}
+
+function noHandler({ type }: Job): HighwaterError {
+  const events = type === undefined ? "without a type" : `of type ${JSON.stringify(type)}`;
+  return new HighwaterError("NO_HANDLER", `no handler for events ${events}`);
 }
 
 /** Returns whether a handler's error adds nothing to the abort of its job, which was reported. */

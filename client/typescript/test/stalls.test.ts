@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type HighwaterError, type Job, Worker } from "highwater-client";
+import { Client, type HighwaterError, type Job, Worker } from "highwater-client";
 import { startBroker } from "highwater-client/testing";
-import { fillQueue, readFirst, until } from "./support";
+import { fillQueue, readFirst, startProxy, until } from "./support";
 
 function block(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
@@ -71,4 +71,42 @@ test("time_limit: hung handlers keep their slots, and a worker without a slot fa
   await failed.finally(() => clearInterval(clock));
   assert.equal(jobs.length, 2);
   assert.equal(reasons.filter((reason) => reason === "WORKER_STUCK").length, 1);
+});
+
+test("health: an outage that costs every lock does not fail the worker", async (t) => {
+  await using broker = await startBroker();
+  await fillQueue(broker.client, "outage", 1, { lock: "1s" });
+  let isDown = true;
+  using proxy = await startProxy(broker.servers, () => isDown);
+  await using client = new Client(proxy.servers);
+  let job: Job | undefined;
+  let mayReturn = false;
+  const options = { concurrency: 1, signals: [], onError: () => undefined };
+  const worker = new Worker(client, "outage", options).otherwise(async (next) => {
+    if (job) return;
+    job = next;
+    isDown = true;
+    while (!mayReturn) await sleep(20);
+  });
+  const stopped = worker.run();
+  try {
+    await until(() => worker.health().error);
+    assert.equal(worker.health().state, "starting");
+    isDown = false;
+    await until(() => job?.signal.aborted && worker.health().state === "disconnected");
+    const now = performance.now.bind(performance);
+    t.mock.method(performance, "now", () => now() + 40_000);
+    // The worker checks its handlers meanwhile.
+    await sleep(300);
+    const { state, error, isAlive, isReady } = worker.health();
+    assert.deepEqual([state, isAlive, isReady], ["disconnected", true, false]);
+    assert((error as HighwaterError).retriable);
+    isDown = false;
+    await until(() => worker.health().state === "stuck");
+  } finally {
+    isDown = false;
+    mayReturn = true;
+    await worker.stop();
+  }
+  await stopped;
 });

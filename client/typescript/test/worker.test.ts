@@ -72,6 +72,41 @@ async function fillWithCrashingJob(queue: string): Promise<void> {
   }
 }
 
+/**
+ * Gives a worker such a job (offset 0) while it runs `during` as the handler of offset 1. Returns the
+ * offsets of the first three jobs that it starts.
+ */
+async function runSuspectBesideJob(
+  queue: string,
+  lock: string,
+  during: (started: number[]) => Promise<void>,
+): Promise<number[]> {
+  await fillWithCrashingJob(queue);
+  await cli(broker.servers, ["queue", "alter", queue, "--lock", lock]);
+  const started: number[] = [];
+  let suspect: Job | undefined;
+  const worker = newWorker(queue).otherwise(async (job) => {
+    const { offset } = job;
+    started.push(offset);
+    if (offset === 0) suspect = job;
+    if (offset === 1) await during(started);
+  });
+  // Another worker holds that job until this one is busy.
+  let isHeld = false;
+  const holder = newWorker(queue, { concurrency: 1 }).otherwise(async () => {
+    isHeld = true;
+    void holder.stop();
+    await until(() => started.length > 0);
+    throw new Postpone({ delayMs: 0 });
+  });
+  const released = holder.run();
+  await until(() => isHeld);
+  await client.publish(queue, { value: "first" });
+  await Promise.all([released, runUntil(worker, () => started.length >= 3)]);
+  assert.equal(suspect?.deliveryCount, 3);
+  return started;
+}
+
 const hang = () => new Promise(() => undefined);
 
 describe("worker", { concurrency: 6 }, () => {
@@ -273,37 +308,23 @@ describe("worker", { concurrency: 6 }, () => {
     assert(!hadCompany);
   });
 
+  test("crashing_job: a job that must run alone waits for a slow handler", async () => {
+    const started = await runSuspectBesideJob("busy", "30s", async () => {
+      await until(async () => (await counts("busy")).in_flight === 2);
+      await client.publish("busy", { value: "next" });
+      // Longer than an ordinary job waits for a slot.
+      await sleep(1500);
+    });
+    assert.deepEqual(started, [1, 0, 2]);
+  });
+
   test("hung_job: a job that must run alone does not wait for a hung handler", async () => {
-    await fillWithCrashingJob("hung");
-    await cli(broker.servers, ["queue", "alter", "hung", "--lock", "30s"]);
-    // The test holds that job until the worker is busy.
-    const holder = newWorker("hung", { concurrency: 1 });
-    const started: number[] = [];
-    let isHeld = false;
-    let isDone = false;
-    holder.otherwise(async () => {
-      isHeld = true;
-      void holder.stop();
-      await until(() => started.length > 0);
-      throw new Postpone({ delayMs: 0 });
-    });
-    const released = holder.run();
-    await until(() => isHeld);
-    await client.publish("hung", { value: "hangs" });
-    const worker = newWorker("hung").otherwise(async ({ offset }) => {
-      started.push(offset);
-      if (offset === 1) await until(() => isDone);
-    });
-    await runUntil(worker, async () => {
-      await released;
+    const started = await runSuspectBesideJob("hung", "3s", async (started) => {
       await until(async () => (await counts("hung")).delayed === 1);
       await client.publish("hung", { value: "next" });
       await until(() => started.length > 1);
-      void worker.stop();
-      return (isDone = true);
     });
-    assert.deepEqual(started, [1, 2]);
-    assert.equal((await take("hung", 1))[0]?.deliveryCount, 3);
+    assert.deepEqual(started, [1, 2, 0]);
   });
 
   test("hung_job: a job that hangs while it runs alone does not stop the others", async () => {
@@ -418,6 +439,44 @@ describe("worker", { concurrency: 6 }, () => {
     );
     assert(job?.signal.aborted);
     assert.equal((await take("endless", 1))[0]?.deliveryCount, job.deliveryCount + 1);
+  });
+
+  test("health: from start to stop", async () => {
+    await fillQueue(client, "probed", 0, { maxDeliveries: 1 });
+    let mayReturn = false;
+    const worker = newWorker("probed", { concurrency: 1, timeLimitMs: 1 });
+    worker.otherwise(() => until(() => mayReturn));
+    const reach = (state: string) => until(() => worker.health().state === state);
+    const summary = () => Object.values(worker.health());
+    assert.deepEqual(summary(), ["starting", 0, undefined, true, false]);
+    await runUntil(worker, async () => {
+      await reach("running");
+      await assert.rejects(worker.run(), /only once/);
+      assert.deepEqual(summary(), ["running", 0, undefined, true, true]);
+      await client.publish("probed", { value: "" });
+      await reach("stuck");
+      assert.deepEqual(summary(), ["stuck", 1, undefined, true, false]);
+      mayReturn = true;
+      await reach("running");
+      void worker.stop();
+      assert.deepEqual(summary(), ["stopping", 0, undefined, true, false]);
+      return true;
+    });
+    assert.deepEqual(summary(), ["stopped", 0, undefined, false, false]);
+    assert(Object.isFrozen(worker.health()));
+  });
+
+  test("health: after a failure", async () => {
+    const worker = newWorker("unknown");
+    for (const reason of ["INVALID_ARGUMENT", "UNKNOWN_QUEUE"]) {
+      await assert.rejects(worker.run(), { reason });
+      const { state, error, isAlive } = worker.health();
+      assert.deepEqual(
+        [state, (error as HighwaterError).reason, isAlive],
+        ["failed", reason, false],
+      );
+      worker.on(reason, hang);
+    }
   });
 
   test("a worker fails when its queue is deleted", async () => {

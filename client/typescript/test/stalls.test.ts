@@ -109,4 +109,6 @@ test("health: an outage that costs every lock does not fail the worker", async (
     await worker.stop();
   }
   await stopped;
+  // A cancelled renewal may still be in flight, and must reach the proxy before that closes.
+  await client.declareTopic("outage");
 });

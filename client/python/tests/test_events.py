@@ -1,4 +1,5 @@
 import dataclasses
+import json
 import math
 import sys
 from collections import defaultdict
@@ -192,6 +193,29 @@ def test_lone_surrogate_is_not_published(client):
     for value in "\ud83d", {"text": "\ud83d"}, holder(str, "\ud83d"):
         with pytest.raises(ValueError, match="surrogate"):
             client.publish("unused", value)
+
+
+def test_lone_surrogate_is_received(client, name):
+    @dataclass(frozen=True, slots=True)
+    class Line:
+        words: tuple[str, ...]
+
+    class Post(BaseModel, strict=True):
+        title: str = Field(max_length=9)
+        at: datetime
+        lines: dict[str, Line]
+
+    text = "\ude00😀\\ud83d\U000f0000\ud83d"
+    at = datetime(2030, 1, 1, tzinfo=UTC)
+    data = {"title": "a\ud83d", "at": at.isoformat(), "lines": {text: {"words": [text]}}}
+    structured = {"content-type": "application/cloudevents+json"}
+    client.publish(name, json.dumps(data).encode())
+    client.publish(name, json.dumps({"data": data}).encode(), headers=structured)
+    for record in client.read(name):
+        assert record.data() == data
+        assert dict(record.parse(Post)) == data | {"at": at, "lines": {text: Line((text,))}}
+        with pytest.raises(ValueError, match="words"):
+            record.parse(Line)
 
 
 def test_uuid_is_an_idempotency_key(client, name):

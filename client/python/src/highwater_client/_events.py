@@ -2,6 +2,7 @@
 
 import base64
 import dataclasses
+import json
 import re
 import secrets
 from collections.abc import Callable, Mapping
@@ -14,8 +15,8 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 from pydantic import BaseModel, TypeAdapter
 from pydantic_core import from_json, to_json, to_jsonable_python
 
+from . import _json, _trace
 from . import _proto as pb
-from . import _trace
 from ._compare import difference
 from ._time import from_unix_ms
 
@@ -224,13 +225,13 @@ class Record:
         if data is None:
             return None
         if _is_json(media_type):
-            return from_json(_without_schema_id(data))
+            return _json.load(from_json, _without_schema_id(data))
         return data.decode() if media_type.startswith("text/") else data
 
     def parse(self, cls: type[T]) -> T:
         """Validates the JSON data as `cls`. Raises `ValueError` if it does not match."""
         data = _without_schema_id(self._payload()[1] or b"null")
-        value: T = adapter(cls).validate_json(data, by_name=True)
+        value: T = _json.load(adapter(cls).validate_json, data, by_name=True)
         return value
 
     @property
@@ -243,7 +244,9 @@ class Record:
         return self.attribute("type")
 
     def _envelope(self) -> dict[str, Any]:
-        if isinstance(envelope := from_json(_without_schema_id(self.value or b"")), dict):
+        if isinstance(
+            envelope := _json.load(from_json, _without_schema_id(self.value or b"")), dict
+        ):
             return envelope
         raise ValueError("the CloudEvents envelope is not a JSON object")
 
@@ -258,4 +261,8 @@ class Record:
         media_type = _media_type(content_type)
         if isinstance(data, str) and not _is_json(media_type):
             return media_type, data.encode()
-        return media_type, None if data is None else to_json(data)
+        try:
+            return media_type, None if data is None else to_json(data)
+        except ValueError:
+            # Only this serializer escapes a lone surrogate.
+            return media_type, json.dumps(data).encode()

@@ -1,8 +1,23 @@
 // Creates topics and queues, or checks that the existing ones are as declared.
+//
+// What exists as declared is verified without `admin`. Values that may still differ are compared in
+// the form that a dry run of the change returns.
 import { checkInteger, checkKeys } from "./checks";
 import type { Cluster } from "./cluster";
-import { AlreadyExistsError, hasReason, invalid } from "./errors";
+import {
+  AlreadyExistsError,
+  hasReason,
+  invalid,
+  NotFoundError,
+  PermissionDeniedError,
+} from "./errors";
+import { covers } from "./filters";
+import type { Queue } from "./generated/protocol";
+import { isSame } from "./spelling";
 import { required } from "./wire";
+
+/** From this feature level, a queue can hold jobs of earlier filters, which QueueService discards. */
+const KEPT_FILTERS_LEVEL = 8;
 
 export interface TopicOptions {
   /** Default: 1. */
@@ -57,33 +72,39 @@ export async function declareTopic(
   checkInteger("replicationFactor", replicationFactor, 1, 2 ** 31 - 1);
   const config = toSettings(options.config ?? {});
   const deadline = cluster.deadline();
-  try {
-    await cluster.call(
-      "TopicService/Create",
-      { name, partitions, replicationFactor, config },
-      { deadline, isWrite: true },
-    );
-    return;
-  } catch (error) {
-    if (!hasReason(error, "TOPIC_EXISTS")) throw error;
-  }
-  const topic = required((await cluster.call("TopicService/Get", { name }, { deadline })).topic);
-  let set = differing(config, topic.config);
-  if (Object.keys(set).length > 0) {
-    const plan = await cluster.call("TopicService/Plan", { update: { name, set } }, { deadline });
-    set = canonical(set, required(plan.topic).config);
+  const get = async () =>
+    required((await cluster.call("TopicService/Get", { name }, { deadline })).topic);
+  let topic = await get().catch(ignoreMissing);
+  if (!topic) {
+    try {
+      const request = { name, partitions, replicationFactor, config };
+      await cluster.call("TopicService/Create", request, { deadline, isWrite: true });
+      return;
+    } catch (error) {
+      if (!hasReason(error, "TOPIC_EXISTS")) throw error;
+    }
+    topic = await get();
   }
   const actual = toSettings({
     ...topic.config,
     partitions: topic.partitions.length,
     replicationFactor: topic.replicationFactor,
   });
-  checkSame(
-    "TOPIC_EXISTS",
-    `topic '${name}'`,
-    toSettings({ ...set, partitions, replicationFactor }),
-    actual,
-  );
+  const check = (declared: Settings) => {
+    const all = toSettings({ ...declared, partitions, replicationFactor });
+    checkSame("TOPIC_EXISTS", `topic '${name}'`, all, actual);
+  };
+  let set = differing(config, topic.config);
+  if (Object.keys(set).length > 0) {
+    try {
+      const plan = await cluster.call("TopicService/Plan", { update: { name, set } }, { deadline });
+      set = canonical(set, required(plan.topic).config);
+    } catch (error) {
+      if (error instanceof PermissionDeniedError) check(conflicting(set, topic.config));
+      throw error;
+    }
+  }
+  check(set);
 }
 
 /** @internal */
@@ -96,31 +117,112 @@ export async function declareQueue(
   // The broker rejects unknown settings.
   const { from = "start", ...rest } = options;
   if (from !== "start" && from !== "end") throw invalid("from must be 'start' or 'end'");
-  const settings = toSettings(rest, (key) =>
+  const all = toSettings(rest, (key) =>
     key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
   );
+  const { filter, ...settings } = all;
   const deadline = cluster.deadline();
-  const request = { name, topic, settings, start: { [from]: {} }, ifNotExists: true };
-  const { queue, isNew } = await cluster.call("QueueService/Create", request, {
-    deadline,
-    isWrite: true,
-  });
-  if (isNew) return;
-  const actual = required(queue).settings;
-  let set = differing(settings, actual);
-  if (Object.keys(set).length === 0) return;
+  const found = await cluster
+    .call("QueueService/Get", { name, definitionOnly: true }, { deadline })
+    .catch(ignoreMissing);
+  let queue = found?.queue;
+  let isDeclared = false;
+  if (queue?.topic === topic && !queue.isTopicDeleted) {
+    if (filter && filter !== filterOf(queue)) {
+      // The broker parses the filter, in a call that needs only `consume`.
+      const fetch = { topic, position: { end: {} } };
+      await cluster.call("FilteredConsumerService/Fetch", { fetch, filter }, { deadline });
+    }
+    const isCovered = filter === undefined || covers(filterOf(queue), filter);
+    isDeclared = isCovered && Object.keys(differing(settings, queue.settings)).length === 0;
+  }
+
+  // Create also waits until a queue that another instance has just created has fixed its start.
+  if (!isDeclared || from === "end") {
+    const request = { name, topic, settings: all, start: { [from]: {} }, ifNotExists: true };
+    const created = await cluster
+      .call("QueueService/Create", request, { deadline, isWrite: true })
+      .catch((error: unknown) => {
+        if (!(error instanceof PermissionDeniedError && queue)) throw error;
+        checkQueue(queue, topic, filter, conflicting(settings, queue.settings));
+        if (!isDeclared) throw error;
+      });
+    if (created?.isNew) return;
+    if (created) {
+      // Unlike the response of Get, this one includes every earlier change.
+      queue = required(created.queue);
+      checkQueue(queue, topic, filter, await planQueue(cluster, queue, settings, deadline));
+    }
+  }
+  if (filter !== undefined) await reconcileFilter(cluster, required(queue), filter, deadline);
+}
+
+/** Also ignores a denial, because an ACL can allow creating a resource, but not describing it. */
+function ignoreMissing(error: unknown): undefined {
+  if (error instanceof NotFoundError || error instanceof PermissionDeniedError) return undefined;
+  throw error;
+}
+
+function filterOf(queue: Queue): string {
+  return queue.settings.filter ?? "";
+}
+
+/** Returns the settings that may differ from the queue's, in the broker's spelling. */
+async function planQueue(
+  cluster: Cluster,
+  { name, settings: actual }: Queue,
+  settings: Settings,
+  deadline: number,
+): Promise<Settings> {
+  const set = differing(settings, actual);
+  if (Object.keys(set).length === 0) return set;
   try {
-    const plan = await cluster.call(
-      "QueueService/Update",
-      { name, set, validateOnly: true },
-      { deadline },
-    );
-    set = canonical(set, required(plan.queue).settings);
+    const request = { name, set, validateOnly: true };
+    const plan = await cluster.call("QueueService/Update", request, { deadline });
+    return canonical(set, required(plan.queue).settings);
   } catch (error) {
     // Create has validated the values, so one of them differs and cannot be changed.
     if (!hasReason(error, "INVALID_ARGUMENT")) throw error;
+    return set;
   }
-  checkSame("QUEUE_EXISTS", `queue '${name}'`, set, actual);
+}
+
+function checkQueue(queue: Queue, topic: string, filter: string | undefined, set: Settings): void {
+  const current = filterOf(queue);
+  const declared: Settings = { ...set, topic };
+  let advice = "";
+  if (filter !== undefined && !covers(current, filter) && !covers(filter, current)) {
+    declared.filter = filter;
+    advice = `; to widen the filter, declare: ${current} OR ${filter.trim()}`;
+  }
+  const actualTopic = queue.isTopicDeleted ? `${queue.topic} (deleted)` : queue.topic;
+  const actual = { ...queue.settings, topic: actualTopic };
+  checkSame("QUEUE_EXISTS", `queue '${queue.name}'`, declared, actual, advice);
+}
+
+/** Leaves the queue with the wider of two filters, of which one covers the other. */
+async function reconcileFilter(
+  cluster: Cluster,
+  queue: Queue,
+  filter: string,
+  deadline: number,
+): Promise<void> {
+  const { name, topic } = queue;
+  const current = filterOf(queue);
+  if (!covers(current, filter)) {
+    const update = { name, set: { filter } };
+    const options = { deadline, isWrite: true };
+    const { broker } = await cluster.metadata(topic, { deadline });
+    if (required(broker).featureLevel >= KEPT_FILTERS_LEVEL)
+      await cluster.call("QueueFilterService/Update", { update }, options);
+    else await cluster.call("QueueService/Update", update, options);
+    const message = "highwater: widened the filter of queue '%s' from '%s' to '%s'";
+    console.warn(message, name, current, filter);
+  } else if (!covers(filter, current)) {
+    const message =
+      "highwater: queue '%s' keeps its filter '%s', which is wider than the declared '%s'";
+    console.warn(message, name, current, filter);
+  }
 }
 
 function toSettings(values: object, rename = (key: string) => key): Settings {
@@ -128,9 +230,17 @@ function toSettings(values: object, rename = (key: string) => key): Settings {
   return Object.fromEntries(given.map(([key, value]) => [rename(key), String(value)]));
 }
 
+/** Returns the declared values that may differ. */
 function differing(declared: Settings, actual: Settings): Settings {
   return Object.fromEntries(
-    Object.entries(declared).filter(([key, value]) => value !== (actual[key] ?? "")),
+    Object.entries(declared).filter(([key, value]) => !isSame(key, value, actual[key])),
+  );
+}
+
+/** Returns the declared values that are certain to differ. */
+function conflicting(declared: Settings, actual: Settings): Settings {
+  return Object.fromEntries(
+    Object.entries(declared).filter(([key, value]) => isSame(key, value, actual[key]) === false),
   );
 }
 
@@ -141,10 +251,16 @@ function canonical(declared: Settings, planned: Settings): Settings {
   );
 }
 
-function checkSame(reason: string, what: string, declared: Settings, actual: Settings): void {
-  const conflicts = Object.entries(differing(declared, actual)).map(
-    ([key, value]) => `${key} is '${actual[key] ?? ""}', not '${value}'`,
-  );
+function checkSame(
+  reason: string,
+  what: string,
+  declared: Settings,
+  actual: Settings,
+  advice = "",
+): void {
+  const conflicts = Object.entries(declared)
+    .filter(([key, value]) => value !== (actual[key] ?? ""))
+    .map(([key, value]) => `${key} is '${actual[key] ?? ""}', not '${value}'`);
   if (conflicts.length > 0)
-    throw new AlreadyExistsError(reason, `${what} exists, but ${conflicts.join("; ")}`);
+    throw new AlreadyExistsError(reason, `${what} exists, but ${conflicts.join("; ")}${advice}`);
 }

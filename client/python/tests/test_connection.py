@@ -1,8 +1,11 @@
+import signal
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import datetime
+from itertools import islice
+from operator import attrgetter
 
 import pytest
 from support import Order, cli, until
@@ -19,17 +22,21 @@ def reserve_port(stack):
     return f"127.0.0.1:{reserved.getsockname()[1]}"
 
 
+def start_cluster(stack):
+    seeds = [reserve_port(stack) for _ in range(3)]
+
+    def start(seed):
+        return stack.enter_context(Broker(f"--internal-listen={seed}", "--seeds", ",".join(seeds)))
+
+    with ThreadPoolExecutor(3) as pool:
+        nodes = list(pool.map(start, seeds))
+    cli(nodes[0].servers, "cluster", "health", "--wait")
+    return nodes
+
+
 def test_failover():
-    with ExitStack() as stack, ThreadPoolExecutor(3) as pool:
-        seeds = [reserve_port(stack) for _ in range(3)]
-
-        def start(seed):
-            return stack.enter_context(
-                Broker(f"--internal-listen={seed}", "--seeds", ",".join(seeds))
-            )
-
-        first, *_ = pool.map(start, seeds)
-        cli(first.servers, "cluster", "health", "--wait")
+    with ExitStack() as stack:
+        first, *_ = start_cluster(stack)
         client = stack.enter_context(hw.Client(first.servers))
         client.declare_topic("jobs", partitions=3)
         client.declare_queue("jobs", "jobs", lock="1s", backoff="10ms")
@@ -49,6 +56,29 @@ def test_failover():
             until(lambda: len(handled) == 60)
         records = [it for partition in range(3) for it in client.read("jobs", partition=partition)]
         assert sorted(it.parse(Order).number for it in records) == list(range(60))
+
+
+def test_subscribe_leaves_a_frozen_and_a_killed_node(caplog, monkeypatch):
+    monkeypatch.setattr("highwater_client._subscription._SILENCE_S", 3)
+    with ExitStack() as stack:
+        nodes = {it.servers: it for it in start_cluster(stack)}
+        client = stack.enter_context(hw.Client(next(iter(nodes))))
+        client.declare_topic("feed", partitions=3)
+        subscription = client.subscribe("feed")
+        for fault in signal.SIGSTOP, signal.SIGKILL:
+            before = client.publish_many("feed", [Order(str(it)) for it in range(9)])
+            received = [next(subscription)]
+            serving = nodes[subscription._stream.address]
+            serving.process.send_signal(fault)
+            with hw.Client([it for it in nodes if it != serving.servers]) as other:
+                after = other.publish_many("feed", [Order(str(it)) for it in range(9)])
+            received += islice(subscription, 17)
+            # The sort is stable, so this also checks the order in each partition.
+            by_partition = attrgetter("partition")
+            positions = [hw.Published(it.partition, it.offset) for it in received]
+            assert sorted(positions, key=by_partition) == sorted(before + after, key=by_partition)
+            serving.process.send_signal(signal.SIGCONT)
+    assert "cannot receive events of topic 'feed'" in caplog.text
 
 
 def test_typed_errors(client):

@@ -1,4 +1,5 @@
 // The client: publishing, scheduling, reading and declarations.
+import { setMaxListeners } from "node:events";
 import { checkInteger, checkKeys, checkPartition, checkText } from "./checks";
 import { Cluster } from "./cluster";
 import { type ClientOptions, resolveConfig } from "./config";
@@ -17,6 +18,7 @@ import {
   scheduleRequest,
   toSchedule,
 } from "./schedules";
+import { type SubscribeOptions, Subscription } from "./subscription";
 import { type Method, type Request, required, type Response, toNumber } from "./wire";
 
 const FETCH_WAIT_MS = 5000;
@@ -42,7 +44,7 @@ export class Client {
   readonly #publisher: Publisher;
   readonly #source: string;
   readonly #writes = new Set<Promise<unknown>>();
-  #isClosed = false;
+  readonly #closing = new AbortController();
 
   /** Takes options, or only the addresses. */
   constructor(options: ClientOptions | string = {}) {
@@ -51,6 +53,7 @@ export class Client {
     this.#routes = new Routes(this.cluster);
     this.#publisher = new Publisher(this.cluster, this.#routes);
     this.#source = `/${config.clientId.split("/").filter(Boolean).map(encodeURIComponent).join("/")}`;
+    setMaxListeners(0, this.#closing.signal);
   }
 
   /**
@@ -162,19 +165,30 @@ export class Client {
     }
   }
 
+  /**
+   * Receives the events of all partitions, and resumes by itself after any outage.
+   * Resolves once the stream is open, so every event that is published afterwards is received.
+   */
+  async subscribe(topic: string, options: SubscribeOptions = {}): Promise<Subscription> {
+    return new Subscription(this.cluster, topic, options, this.#closing.signal).open();
+  }
+
   /** Creates a topic. If it exists and a given option differs, this fails with `AlreadyExistsError`. */
   declareTopic(name: string, options: TopicOptions = {}): Promise<void> {
     return this.#write(() => declareTopic(this.cluster, name, options));
   }
 
-  /** Creates a queue. If it exists and a given setting differs, this fails with `AlreadyExistsError`. */
+  /**
+   * Creates a queue. If it exists and a given setting differs, this fails with `AlreadyExistsError`.
+   * A `filter` may differ: a wider one replaces the queue's, and a narrower one leaves it.
+   */
   declareQueue(name: string, topic: string, options: QueueOptions = {}): Promise<void> {
     return this.#write(() => declareQueue(this.cluster, name, topic, options));
   }
 
-  /** Waits for pending writes, and disconnects. Stop the client's workers first. */
+  /** Ends the subscriptions, waits for pending writes, and disconnects. Stop the client's workers first. */
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.#closing.abort();
     await Promise.allSettled(this.#writes);
     this.cluster.close();
   }
@@ -185,7 +199,7 @@ export class Client {
 
   /** Runs an operation that `close` must wait for. */
   async #write<T>(operation: () => Promise<T>): Promise<T> {
-    if (this.#isClosed) throw closed();
+    if (this.#closing.signal.aborted) throw closed();
     const result = operation();
     this.#writes.add(result);
     try {

@@ -13,6 +13,7 @@ import {
   withWritten,
 } from "./errors";
 import type { GetMetadataResponse } from "./generated/protocol";
+import { ResponseStream } from "./stream";
 import {
   decodeResponse,
   encodeRequest,
@@ -50,6 +51,12 @@ export interface Endpoint {
   headers: OutgoingHttpHeaders;
 }
 
+/** Yields the milliseconds to wait after each consecutive failure. */
+export function* backoffs(): Generator<number, never> {
+  for (let ms = BACKOFF_MS; ; ms = Math.min(2 * ms, BACKOFF_MS_MAX))
+    yield ms * (1 - Math.random() / 2);
+}
+
 export class Cluster {
   readonly #connections = new Map<string, Connection>();
   /** The seeds and the discovered nodes. The first is in use, and one that fails moves to the end. */
@@ -65,6 +72,10 @@ export class Cluster {
     this.#addresses = [...new Set(config.seeds)];
   }
 
+  get addresses(): readonly string[] {
+    return this.#addresses;
+  }
+
   /** Returns the deadline of a call that starts now. */
   deadline(): number {
     return performance.now() + this.config.timeoutMs;
@@ -76,33 +87,47 @@ export class Cluster {
     request: Request<M>,
     options: CallOptions = {},
   ): Promise<Response<M>> {
-    const { waitMs = 0, deadline = this.deadline() + waitMs, isWrite = false, signal } = options;
     const frame = encodeRequest(method, request);
-    let attemptMs = ATTEMPT_MS;
-    let mayHaveBeenWritten = false;
-    let reported: HighwaterError | undefined;
-    for (let backoffMs = BACKOFF_MS; ; backoffMs = Math.min(2 * backoffMs, BACKOFF_MS_MAX)) {
-      signal?.throwIfAborted();
-      const leftMs = deadline - performance.now();
-      if (leftMs <= 0) break;
-      try {
-        return await this.#attempt(method, frame, Math.min(attemptMs + waitMs, leftMs), options);
-      } catch (error) {
-        if (!(error instanceof HighwaterError)) throw error;
-        mayHaveBeenWritten ||= isWrite && error.mayHaveBeenWritten;
-        // A broker's explanation is more useful than that the next node did not respond.
-        if (!reported || !hasReason(error, "UNREACHABLE", "TIMEOUT")) reported = error;
-        if (!error.retriable || options.shouldRetry?.(error) === false) break;
-        if (error.reason === "TIMEOUT") attemptMs = Math.min(2 * attemptMs, ATTEMPT_MS_MAX);
+    return this.#retry(options, (address, timeoutMs) => {
+      let connection = this.#connections.get(address);
+      if (!connection?.isUsable) {
+        connection = new Connection(address, this.config);
+        this.#connections.set(address, connection);
       }
-      await sleep(
-        Math.max(0, Math.min(backoffMs * (1 - Math.random() / 2), deadline - performance.now())),
-      );
-    }
-    throw withWritten(
-      reported ?? new UnavailableError("TIMEOUT", "the call timed out before it could be sent"),
-      mayHaveBeenWritten,
-    );
+      return this.#attempt(connection, timeoutMs, options, async (leftMs) => {
+        const { headers, body } = await connection.call(method, frame, leftMs, options.signal);
+        this.#responder = address;
+        options.onHeaders?.(headers);
+        return decodeResponse(method, headers, body);
+      });
+    });
+  }
+
+  /** Opens streams, as `call` sends requests, until `accept` succeeds. The caller closes that one. */
+  async openStream<M extends Method, T>(
+    method: M,
+    request: Request<M>,
+    options: CallOptions,
+    accept: (stream: ResponseStream<M>, timeoutMs: number) => Promise<T>,
+  ): Promise<T> {
+    const frame = encodeRequest(method, request);
+    return this.#retry(options, async (address, timeoutMs) => {
+      const connection = new Connection(address, this.config);
+      try {
+        return await this.#attempt(connection, timeoutMs, options, (leftMs) => {
+          options.signal?.throwIfAborted();
+          return accept(new ResponseStream(connection, method, frame), leftMs);
+        });
+      } catch (error) {
+        connection.destroy();
+        throw error;
+      }
+    });
+  }
+
+  /** Moves to the next node, unless another call has already done so. */
+  failOver(failed: string): void {
+    if (this.#addresses[0] === failed) this.#addresses = [...this.#addresses.slice(1), failed];
   }
 
   /** Describes a topic, and discovers the other nodes. */
@@ -132,33 +157,54 @@ export class Cluster {
     for (const connection of this.#connections.values()) connection.destroy();
   }
 
-  async #attempt<M extends Method>(
-    method: M,
-    frame: Buffer,
+  async #retry<T>(
+    options: CallOptions,
+    attempt: (address: string, timeoutMs: number) => Promise<T>,
+  ): Promise<T> {
+    const { waitMs = 0, deadline = this.deadline() + waitMs, isWrite = false, signal } = options;
+    let attemptMs = ATTEMPT_MS;
+    let mayHaveBeenWritten = false;
+    let reported: HighwaterError | undefined;
+    for (const backoffMs of backoffs()) {
+      signal?.throwIfAborted();
+      const leftMs = deadline - performance.now();
+      if (leftMs <= 0) break;
+      try {
+        if (this.#isClosed) throw closed();
+        return await attempt(this.#addresses[0] as string, Math.min(attemptMs + waitMs, leftMs));
+      } catch (error) {
+        if (!(error instanceof HighwaterError)) throw error;
+        mayHaveBeenWritten ||= isWrite && error.mayHaveBeenWritten;
+        // A broker's explanation is more useful than that the next node did not respond.
+        if (!reported || !hasReason(error, "UNREACHABLE", "TIMEOUT")) reported = error;
+        if (!error.retriable || options.shouldRetry?.(error) === false) break;
+        if (error.reason === "TIMEOUT") attemptMs = Math.min(2 * attemptMs, ATTEMPT_MS_MAX);
+      }
+      await sleep(Math.max(0, Math.min(backoffMs, deadline - performance.now())));
+    }
+    throw withWritten(
+      reported ?? new UnavailableError("TIMEOUT", "the call timed out before it could be sent"),
+      mayHaveBeenWritten,
+    );
+  }
+
+  /** Runs `send` once the node is known to be in this cluster, and fails over if it is unavailable. */
+  async #attempt<T>(
+    connection: Connection,
     timeoutMs: number,
     options: CallOptions,
-  ): Promise<Response<M>> {
-    if (this.#isClosed) throw closed();
-    const address = this.#addresses[0] as string;
-    let connection = this.#connections.get(address);
-    if (!connection?.isUsable) {
-      connection = new Connection(address, this.config);
-      this.#connections.set(address, connection);
-    }
-    const failOver = () => {
-      if (this.#addresses[0] === address) this.#addresses = [...this.#addresses.slice(1), address];
-    };
+    send: (timeoutMs: number) => Promise<T>,
+  ): Promise<T> {
+    const { address } = connection;
+    const failOver = () => this.failOver(address);
     const slow = options.failoverMs && setTimeout(failOver, options.failoverMs);
     try {
       if (!this.config.seeds.includes(address) && !this.#verified.has(connection)) {
         const startedAt = performance.now();
-        await this.#verify(connection, address, timeoutMs, options.signal);
+        await this.#verify(connection, timeoutMs, options.signal);
         timeoutMs = Math.max(1, timeoutMs - (performance.now() - startedAt));
       }
-      const { headers, body } = await connection.call(method, frame, timeoutMs, options.signal);
-      this.#responder = address;
-      options.onHeaders?.(headers);
-      return decodeResponse(method, headers, body);
+      return await send(timeoutMs);
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error;
       failOver();
@@ -172,12 +218,7 @@ export class Cluster {
   }
 
   /** An advertised address such as `localhost:7420` can lead this client to another cluster. */
-  async #verify(
-    connection: Connection,
-    address: string,
-    timeoutMs: number,
-    signal?: AbortSignal,
-  ): Promise<void> {
+  async #verify(connection: Connection, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     const { clusterId, topic } = required(this.#discovery);
     const method = "ClusterService/GetMetadata";
     try {
@@ -194,7 +235,7 @@ export class Cluster {
       signal?.throwIfAborted();
       throw new UnavailableError(
         "UNREACHABLE",
-        `cannot use the node at ${address}: ${messageOf(cause)}`,
+        `cannot use the node at ${connection.address}: ${messageOf(cause)}`,
         { cause },
       );
     }

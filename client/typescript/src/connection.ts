@@ -1,4 +1,4 @@
-// Unary gRPC calls on one HTTP/2 connection.
+// gRPC calls on one HTTP/2 connection.
 //
 // Node's HTTP/2 is used directly because a failed call must report whether it can have reached the
 // broker, and a gRPC status does not show that.
@@ -10,7 +10,7 @@ import * as net from "node:net";
 import * as tls from "node:tls";
 import type { Config } from "./config";
 import { UnavailableError } from "./errors";
-import { MESSAGE_BYTES_MAX } from "./wire";
+import { MESSAGE_BYTES_MAX, type Method, pathOf } from "./wire";
 
 const WINDOW_BYTES = 4 << 20;
 /** Node resets streams above this limit, and its default is less than one large event. */
@@ -26,10 +26,10 @@ export function urlOf(address: string, config: Config): string {
   return `${config.tls ? "https" : "http"}://${address}`;
 }
 
-export function requestHeaders(method: string, config: Config): http2.OutgoingHttpHeaders {
+export function requestHeaders(method: Method, config: Config): http2.OutgoingHttpHeaders {
   return {
     ":method": "POST",
-    ":path": `/highwater.v1.${method}`,
+    ":path": pathOf(method),
     "content-type": "application/grpc",
     te: "trailers",
     "highwater-client-id": encodeURIComponent(config.clientId),
@@ -38,7 +38,7 @@ export function requestHeaders(method: string, config: Config): http2.OutgoingHt
 }
 
 export class Connection {
-  readonly #address: string;
+  readonly address: string;
   readonly #config: Config;
   readonly #socket: net.Socket;
   readonly #session: http2.ClientHttp2Session;
@@ -48,7 +48,7 @@ export class Connection {
   #error: NodeJS.ErrnoException | undefined;
 
   constructor(address: string, config: Config) {
-    this.#address = address;
+    this.address = address;
     this.#config = config;
     const colon = address.lastIndexOf(":");
     const host = address.slice(0, colon).replace(/^\[|\]$/g, "");
@@ -79,7 +79,7 @@ export class Connection {
 
   /** Returns any response that has a gRPC status. Without one, the connection is not used again. */
   async call(
-    method: string,
+    method: Method,
     frame: Buffer,
     timeoutMs: number,
     signal?: AbortSignal,
@@ -97,6 +97,21 @@ export class Connection {
     }
   }
 
+  /** Starts a call, to which the caller sends the request. */
+  request(method: Method, headers?: http2.OutgoingHttpHeaders): http2.ClientHttp2Stream {
+    return this.#session.request({ ...requestHeaders(method, this.#config), ...headers });
+  }
+
+  /** Returns the error of a call that has no gRPC status. */
+  failure(reason: string, problem: string): UnavailableError {
+    const cause = this.#error;
+    const why = cause?.message || cause?.code || problem;
+    return new UnavailableError(reason, `no response from ${this.address}: ${why}`, {
+      cause,
+      mayHaveBeenWritten: this.#hasConnected,
+    });
+  }
+
   destroy(): void {
     this.#isRetired = true;
     setImmediate(() => {
@@ -106,15 +121,12 @@ export class Connection {
   }
 
   #exchange(
-    method: string,
+    method: Method,
     frame: Buffer,
     timeoutMs: number,
     signal?: AbortSignal,
   ): Promise<RawResponse> {
-    const stream = this.#session.request({
-      ...requestHeaders(method, this.#config),
-      "grpc-timeout": `${timeoutMs}m`,
-    });
+    const stream = this.request(method, { "grpc-timeout": `${timeoutMs}m` });
     return new Promise((resolve, reject) => {
       const headers: http2.IncomingHttpHeaders = {};
       const chunks: Buffer[] = [];
@@ -130,15 +142,7 @@ export class Connection {
         // nghttp2 does not know a pending stream yet, and its request must never be sent.
         if (stream.pending) stream.destroy();
         else setImmediate(() => stream.close(http2.constants.NGHTTP2_CANCEL));
-        const cause = this.#error;
-        const why =
-          cause?.message || cause?.code || problem || "the stream ended without a gRPC status";
-        reject(
-          new UnavailableError(reason, `no response from ${this.#address}: ${why}`, {
-            cause,
-            mayHaveBeenWritten: this.#hasConnected,
-          }),
-        );
+        reject(this.failure(reason, problem ?? "the stream ended without a gRPC status"));
       };
       const cancel = () => settle("UNREACHABLE", "the call was cancelled");
       signal?.addEventListener("abort", cancel);

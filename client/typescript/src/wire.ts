@@ -8,7 +8,7 @@ import { descriptors, type Int64, type Methods, methods } from "./generated/prot
 
 export const MESSAGE_BYTES_MAX = 24 << 20;
 /** A message follows a compression flag and its 32-bit length. */
-const PREFIX_BYTES = 5;
+export const PREFIX_BYTES = 5;
 
 /** A message to encode, in which every field is optional. */
 export type Init<T> = T extends Int64 | Buffer
@@ -47,6 +47,10 @@ const TRANSIENT_REASONS: Record<number, string> = {
   [Code.Unknown]: "UNREACHABLE",
   [Code.Unavailable]: "UNREACHABLE",
 };
+
+export function pathOf(method: Method): string {
+  return methods[method][2];
+}
 
 export function toNumber(value: Int64): number {
   return typeof value === "number" ? value : value.toNumber();
@@ -96,7 +100,11 @@ export function decodeResponse<M extends Method>(
     body.readUInt32BE(1) !== body.length - PREFIX_BYTES
   )
     throw malformed();
-  return decode(methods[method][1], body.subarray(PREFIX_BYTES)) as Response<M>;
+  return decodeMessage(method, body.subarray(PREFIX_BYTES));
+}
+
+export function decodeMessage<M extends Method>(method: M, message: Buffer): Response<M> {
+  return decode(methods[method][1], message) as Response<M>;
 }
 
 function decode(type: string, bytes: Buffer): unknown {
@@ -107,7 +115,7 @@ function decode(type: string, bytes: Buffer): unknown {
   }
 }
 
-function decodeStatus(method: Method, headers: IncomingHttpHeaders): HighwaterError {
+export function decodeStatus(method: Method, headers: IncomingHttpHeaders): HighwaterError {
   const code = Number(headers["grpc-status"]);
   const message = unescape(String(headers["grpc-message"] ?? `gRPC status ${code}`));
   const status = Buffer.from(String(headers["grpc-status-details-bin"] ?? ""), "base64");

@@ -3,7 +3,13 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { AuthenticationError, Client, PermissionDeniedError, Worker } from "highwater-client";
+import {
+  AuthenticationError,
+  Client,
+  PermissionDeniedError,
+  type ReceivedEvent,
+  Worker,
+} from "highwater-client";
 import { startBroker } from "highwater-client/testing";
 import { cli, fillQueue, freeAddress, range, readAll, run, texts, until } from "./support";
 
@@ -48,6 +54,35 @@ test("failover", async (t) => {
   };
   await Promise.all([worker.run(), publish().finally(() => worker.stop())]);
   assert.deepEqual(texts(await readAll(publisher, "jobs")), range(40).map(String));
+});
+
+test("subscribe leaves a frozen and a killed node", async (t) => {
+  const log = t.mock.method(console, "error", () => undefined);
+  const nodes = await startCluster({}, {}, {});
+  t.after(() => Promise.all(nodes.map((node) => node.stop())));
+  const [first, second, third] = nodes;
+  assert(first && second && third);
+  await cli(first.servers, ["cluster", "health", "--wait", "--timeout", "60s"]);
+  await using client = new Client(nodes.map((node) => node.servers).join());
+  await third.client.declareTopic("feed", { partitions: 3 });
+  const events = (await client.subscribe("feed"))[Symbol.asyncIterator]();
+  const batch = range(9).map((value) => ({ key: String(value), value }));
+  // The sort is stable, so this also checks the order in each partition.
+  const sorted = (positions: { partition: number; offset: number }[]) =>
+    positions.sort((a, b) => a.partition - b.partition).map((it) => [it.partition, it.offset]);
+  for (const [node, fault] of [
+    [first, "SIGSTOP"],
+    [second, "SIGKILL"],
+  ] as const) {
+    const published = await third.client.publishMany("feed", batch);
+    const received = [(await events.next()).value as ReceivedEvent];
+    process.kill(node.pid, fault);
+    const publishing = third.client.publishMany("feed", batch);
+    while (received.length < 18) received.push((await events.next()).value as ReceivedEvent);
+    assert.deepEqual(sorted(received), sorted([...published, ...(await publishing)]));
+    if (fault === "SIGSTOP") process.kill(node.pid, "SIGCONT");
+  }
+  assert(log.mock.callCount() > 0);
 });
 
 test("an advertised address that leads to another cluster is not used", async (t) => {

@@ -5,6 +5,7 @@ import functools
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from contextlib import closing
+from datetime import datetime
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 
 from . import _proto as pb
@@ -12,6 +13,7 @@ from ._client import Client
 from ._events import Headers, Key, Record, encode
 from ._publisher import Call, Published, PublishOptions
 from ._settings import ClientOptions
+from ._subscription import AsyncSubscription, Subscription
 from ._threads import Pool, in_thread
 
 P = ParamSpec("P")
@@ -52,7 +54,7 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
-        """Closes the connections. Calls that are still in progress fail."""
+        """Closes the connections and subscriptions. Calls that are still in progress fail."""
         self.blocking.close()
         self._pool.close()
 
@@ -92,6 +94,20 @@ class AsyncClient:
             while (page := await in_thread(pool, lambda: next(pages, None))) is not None:
                 for record in page:
                     yield record
+
+    async def subscribe(
+        self, topic: str, *, start: str | datetime = "end", filter: str | None = None
+    ) -> AsyncSubscription:
+        """Like `Client.subscribe`."""
+        blocking = Subscription(self.blocking._transport, topic, start, filter)
+        subscription = AsyncSubscription(blocking)
+        try:
+            while blocking._is_opening():
+                await subscription._advance()
+        except BaseException:
+            await subscription.close()
+            raise
+        return subscription
 
     claim_fence = _awaitable(Client.claim_fence)
     schedule = _awaitable(Client.schedule)

@@ -15,6 +15,7 @@ from ._declare import Setting
 from ._events import Headers, Key, Record, encode
 from ._publisher import Call, Fence, Published, Publisher, PublishOptions
 from ._settings import ClientOptions, Settings
+from ._subscription import Subscription
 from ._time import Duration, from_unix_ms, to_ms, to_unix_ms
 from ._transport import Method, Transport
 
@@ -57,7 +58,7 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Closes the connections. Calls that are still in progress fail."""
+        """Closes the connections and subscriptions. Calls that are still in progress fail."""
         self._transport.close()
         self._publisher.close()
 
@@ -178,6 +179,19 @@ class Client:
         for page in self._pages(topic, partition, offset, follow, filter):
             yield from page
 
+    def subscribe(
+        self, topic: str, *, start: str | datetime = "end", filter: str | None = None
+    ) -> Subscription:
+        """Receives the events of all partitions, and resumes by itself after any outage.
+
+        `start` is `"end"`, `"start"`, a time or a subscription's `cursor`. This returns once the
+        stream is open, so every event that is published afterwards is received.
+        """
+        subscription = Subscription(self._transport, topic, start, filter)
+        while subscription._is_opening():
+            subscription._advance()
+        return subscription
+
     def declare_topic(
         self,
         name: str,
@@ -211,6 +225,7 @@ class Client:
     ) -> None:
         """Creates a queue. If it exists and a given setting differs, raises `AlreadyExistsError`.
 
+        A `filter` may differ: a wider one replaces the queue's, and a narrower one leaves it.
         `settings` are the broker's, such as `lock="5m"` or `max_deliveries=3`. With `start="end"`,
         a new queue ignores the events that the topic already has.
         """

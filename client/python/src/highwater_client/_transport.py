@@ -44,7 +44,7 @@ _GET_CLUSTER = Method("ClusterService/GetCluster", pb.GetClusterResponse)
 
 
 @dataclass
-class _Node:
+class Node:
     address: str
     channel: grpc.Channel
     has_responded: bool = False
@@ -59,9 +59,9 @@ class Transport:
         self._lock = threading.Lock()
         # The first one is in use.
         self._addresses = list(dict.fromkeys(settings.seeds))
-        self._nodes: dict[str, _Node] = {}
+        self._nodes: dict[str, Node] = {}
         self._connected_pid: int | None = None
-        self._is_closed = False
+        self.is_closed = False
 
     def deadline(self) -> float:
         return time.monotonic() + self.settings.timeout_s
@@ -93,13 +93,28 @@ class Transport:
         try:
             # A write to a node that is down would have an unknown outcome, so read first.
             if not node.has_responded:
-                self._send(node, _GET_CLUSTER, pb.GetClusterRequest(), timeout_s)
-                node.has_responded = True
+                self.verify(node, timeout_s)
             return self._send(node, method, request, timeout_s)
         except UnavailableError:
             node.has_responded = False
             self.fail_over(node.address)
             raise
+
+    def verify(self, node: Node, timeout_s: float) -> None:
+        """Fails unless the node responds and is in this cluster. Also discovers the others."""
+        self._send(node, _GET_CLUSTER, pb.GetClusterRequest(), timeout_s)
+        node.has_responded = True
+
+    def connect(self) -> Node:
+        """Returns a separate connection to the current node, which the caller must close."""
+        with self._lock:
+            self.check_usable()
+            return self._connect(self._addresses[0])
+
+    @property
+    def addresses(self) -> list[str]:
+        with self._lock:
+            return list(self._addresses)
 
     @property
     def address(self) -> str:
@@ -121,7 +136,7 @@ class Transport:
         self.attempt(_GET_CLUSTER, pb.GetClusterRequest(), ATTEMPT_TIMEOUT_S)
 
     def check_usable(self) -> None:
-        if self._is_closed:
+        if self.is_closed:
             raise HighwaterError("CLOSED", "the client is closed")
         if self._connected_pid not in (None, os.getpid()):
             raise RuntimeError("the client was used before fork(); create one in each process")
@@ -130,25 +145,26 @@ class Transport:
 
     def close(self) -> None:
         with self._lock:
-            self._is_closed = True
+            self.is_closed = True
         for node in self._nodes.values():
             node.channel.close()
 
-    def _current_node(self) -> _Node:
+    def _current_node(self) -> Node:
         with self._lock:
             self.check_usable()
             address = self._addresses[0]
             if address not in self._nodes:
-                if credentials := self.settings.credentials:
-                    channel = grpc.secure_channel(address, credentials, _CHANNEL_OPTIONS)
-                else:
-                    channel = grpc.insecure_channel(address, _CHANNEL_OPTIONS)
-                self._nodes[address] = _Node(address, channel)
-                self._connected_pid = os.getpid()
+                self._nodes[address] = self._connect(address)
             return self._nodes[address]
 
+    def _connect(self, address: str) -> Node:
+        self._connected_pid = os.getpid()
+        if credentials := self.settings.credentials:
+            return Node(address, grpc.secure_channel(address, credentials, _CHANNEL_OPTIONS))
+        return Node(address, grpc.insecure_channel(address, _CHANNEL_OPTIONS))
+
     def _send(
-        self, node: _Node, method: Method[R], request: Message, timeout_s: float
+        self, node: Node, method: Method[R], request: Message, timeout_s: float
     ) -> tuple[R, grpc.Call]:
         body = request.SerializeToString()
         if len(body) > _MESSAGE_BYTES_MAX:
@@ -170,7 +186,7 @@ class Transport:
         return response, call
 
     def _discover(
-        self, node: _Node, metadata: pb.GetClusterResponse | pb.GetMetadataResponse
+        self, node: Node, metadata: pb.GetClusterResponse | pb.GetMetadataResponse
     ) -> None:
         seeds, broker = self.settings.seeds, metadata.broker
         # Behind NAT, an advertised address can lead to a different cluster.

@@ -1,0 +1,126 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import * as http2 from "node:http2";
+import type { AddressInfo } from "node:net";
+import { after, before, describe, test } from "node:test";
+import { format } from "node:util";
+import { Client, defineEvent, NotFoundError, type ReceivedEvent } from "highwater-client";
+import { startBroker, type TestBroker } from "highwater-client/testing";
+import { cli, range, readAll } from "./support";
+
+async function take(source: AsyncIterable<ReceivedEvent>, count: number) {
+  const events = [];
+  for await (const event of source) if (events.push(event) === count) break;
+  return events;
+}
+
+describe("subscriptions", { concurrency: 4 }, () => {
+  let broker: TestBroker;
+  let client: Client;
+  before(async () => ({ client } = broker = await startBroker()));
+  after(() => broker.stop());
+
+  test("subscribe", async () => {
+    const Order = defineEvent<{ id: number }>("order.placed");
+    await client.declareTopic("feed");
+    await client.publish("feed", { value: "before" });
+    const subscription = await client.subscribe("feed");
+    await client.publishMany("feed", [
+      { ...Order({ id: 1 }), headers: { empty: "", null: null } },
+      { value: null },
+      { key: "", value: Buffer.alloc(0) },
+    ]);
+    const plain = (events: ReceivedEvent[]) =>
+      events.map((event) => ({ ...event, headers: event.headers.map((it) => [it.key, it.value]) }));
+    const stored = await readAll(client, "feed", { offset: 1 });
+    assert.deepEqual(plain(await take(subscription, 3)), plain(stored));
+    assert.deepEqual(await take(subscription, 1), []);
+
+    // The broker delivers the type of an event from PubSubService/Publish without its header.
+    const headers = { ce_source: "/highwater/pubsub", ce_type: Order.type };
+    await client.publish("feed", { value: { id: 2 }, headers });
+    for (const start of ["start", new Date(Date.now() - 3_600_000)]) {
+      const orders = await client.subscribe("feed", { start, filter: `type=${Order.type}` });
+      for (const [index, event] of (await take(orders, 2)).entries())
+        assert.deepEqual([event.type, await event.decode(Order)], [Order.type, { id: index + 1 }]);
+    }
+  });
+
+  test("subscribe from a cursor, after which events may be lost", async (t) => {
+    await client.declareTopic("resumed");
+    const subscription = await client.subscribe("resumed");
+    const cursors = [subscription.cursor];
+    await client.publishMany(
+      "resumed",
+      range(3).map((value) => ({ value })),
+    );
+    for await (const { offset } of subscription) {
+      cursors.push(subscription.cursor);
+      if (offset === 2) break;
+    }
+    await client.publish("resumed", { value: 3 });
+    const firstAfter = async (start?: string) =>
+      (await take(await client.subscribe("resumed", { start }), 1))[0]?.offset ?? NaN;
+    for (const [yielded, cursor] of cursors.entries())
+      assert((await firstAfter(cursor)) <= yielded);
+    assert.equal(await firstAfter(cursors.at(-1)), 3);
+
+    const warn = t.mock.method(console, "warn", () => undefined);
+    await cli(broker.servers, ["--yes", "topic", "trim", "resumed", "--to=2"]);
+    assert.equal(await firstAfter(cursors[0]), 2);
+    assert.match(format(...(warn.mock.calls[0]?.arguments ?? [])), /0 continues at offset 2/);
+  });
+
+  test("subscribe receives the largest event", async () => {
+    await client.declareTopic("large", { config: { "max.message.bytes": "20MiB" } });
+    const subscription = await client.subscribe("large");
+    await client.publish("large", { value: Buffer.alloc(20 << 20) });
+    assert.equal((await take(subscription, 1))[0]?.value?.length, 20 << 20);
+  });
+
+  test("subscribe fails", async () => {
+    await client.declareTopic("again");
+    await assert.rejects(client.subscribe("missing"), NotFoundError);
+    await assert.rejects(client.subscribe("again", { filter: "key=" }), /filter/);
+    const subscription = await client.subscribe("again");
+    await cli(broker.servers, ["--yes", "topic", "delete", "again"]);
+    await client.declareTopic("again");
+    await assert.rejects(take(subscription, 1), { reason: /TOPIC_ID_MISMATCH|UNKNOWN_TOPIC/ });
+  });
+
+  test("subscribe tries every node for the service", async (t) => {
+    const server = http2.createServer().on("stream", (stream, headers) => {
+      const isKnown = headers[":path"]?.endsWith("GetMetadata");
+      stream.on("error", () => undefined).respond({ "grpc-status": isKnown ? 0 : 12 });
+      stream.resume().end(isKnown ? Buffer.alloc(5) : undefined);
+    });
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    t.after(() => server.close());
+    const old = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    await client.declareTopic("mixed");
+    await using mixed = new Client(`${old},${broker.servers}`);
+    await mixed.subscribe("mixed");
+    await using outdated = new Client(old);
+    await assert.rejects(outdated.subscribe("mixed"), {
+      message: /upgrade the brokers/,
+      retriable: false,
+    });
+  });
+
+  test("subscribe ends when it is closed or aborted", async () => {
+    await client.declareTopic("idle");
+    const own = new Client(broker.servers);
+    const controller = new AbortController();
+    const closed = await own.subscribe("idle");
+    const first = take(closed, 1);
+    const second = take(await own.subscribe("idle", { signal: controller.signal }), 1);
+    const third = take(await own.subscribe("idle"), 1);
+    closed.close();
+    assert.deepEqual(await first, []);
+    controller.abort();
+    await assert.rejects(second, { name: "AbortError" });
+    await own.close();
+    assert.deepEqual(await third, []);
+    await assert.rejects(own.subscribe("idle"), { reason: "CLOSED" });
+  });
+});

@@ -96,3 +96,7 @@ def test_health_probes(client):
 
 def test_fixture():
     subprocess.run([PYTHON, "-m", "pytest", "-q", "test_billing.py"], check=True)
+
+
+def test_subscriber(highwater):
+    assert "customer='ann'" in subprocess.check_output([PYTHON, "subscribe.py"], text=True)

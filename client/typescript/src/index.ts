@@ -20,4 +20,5 @@ export type { Middleware } from "./middleware";
 export type { Conditions, Fence, Published } from "./publisher";
 export type { ReceivedEvent } from "./received";
 export type { RecurringOptions, Schedule, ScheduleOptions } from "./schedules";
+export type { SubscribeOptions, Subscription } from "./subscription";
 export { type Handler, type HandlerOptions, Worker, type WorkerOptions } from "./worker";

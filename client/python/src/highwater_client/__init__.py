@@ -18,12 +18,14 @@ from ._health import WorkerHealth
 from ._jobs import Job, Postpone, Reject, Retry
 from ._publisher import Fence, Published, PublishOptions
 from ._settings import ClientOptions
+from ._subscription import AsyncSubscription, Subscription
 from ._time import Duration
 from ._worker import AsyncWorker, Worker
 
 __all__ = [
     "AlreadyExistsError",
     "AsyncClient",
+    "AsyncSubscription",
     "AsyncWorker",
     "AuthenticationError",
     "Client",
@@ -44,6 +46,7 @@ __all__ = [
     "Reject",
     "Retry",
     "Schedule",
+    "Subscription",
     "UnavailableError",
     "Worker",
     "WorkerHealth",

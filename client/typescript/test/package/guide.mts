@@ -90,3 +90,18 @@ test("an order is stored", async () => {
   const { offset } = await broker.client.publish("orders", OrderPlaced({ id: "o-1", cents: 1 }));
   assert.equal(offset, 0);
 });
+
+test("a subscription receives an order", async () => {
+  await using broker = await startBroker();
+  const { client } = broker;
+  await client.declareTopic("orders");
+  const cache = new Map<string, number>();
+  const orders = await client.subscribe("orders", { filter: `type=${OrderPlaced.type}` });
+  await client.publish("orders", OrderPlaced({ id: "o-1", cents: 1250 }));
+  for await (const event of orders) {
+    const { id, cents } = await event.decode(OrderPlaced);
+    cache.set(id, cents);
+    if (id === "o-1") break;
+  }
+  assert.equal(cache.get("o-1"), 1250);
+});

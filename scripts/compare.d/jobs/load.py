@@ -26,9 +26,10 @@ def parse_arguments() -> Arguments:
     return Arguments(variant, command, address, queue, int(concurrency), int(amount))
 
 
-def report(jobs: int, started_at: float) -> None:
+def report(jobs: int, started_at: float, **more: object) -> None:
     print(
-        json.dumps({"jobs": jobs, "seconds": time.monotonic() - started_at}), flush=True
+        json.dumps({"jobs": jobs, "seconds": time.monotonic() - started_at, **more}),
+        flush=True,
     )
 
 

@@ -2,6 +2,7 @@
 //
 //   node node.mjs highwater|bullmq publish HOST:PORT NAME CONCURRENCY SECONDS
 //   node node.mjs highwater|bullmq work HOST:PORT NAME CONCURRENCY COUNT
+//   node node.mjs highwater fail HOST:PORT NAME CONCURRENCY COUNT
 const [system, phase, address, name, ...numbers] = process.argv.slice(2);
 const [concurrency, limit] = numbers.map(Number);
 const data = { payload: "x".repeat(1010) };
@@ -9,9 +10,11 @@ const data = { payload: "x".repeat(1010) };
 // Each side loads only its own library, because the process's memory is measured.
 const systems = {
   async highwater() {
-    const { Client, Worker } = await import("../../../client/typescript/dist/index.js");
+    const library = await import("../../../client/typescript/dist/index.js");
+    const { Client, Worker } = library;
     const client = new Client(address);
     return {
+      library,
       publish: () => client.publish(name, { type: "job.v1", value: data }),
       worker: (handler) => new Worker(client, name, { concurrency }).on("job.v1", handler),
       close: () => client.close(),
@@ -59,6 +62,24 @@ const phases = {
     await worker.run();
     await stopped;
     return { jobs: limit, seconds };
+  },
+  async fail(side) {
+    const { Postpone, Reject, Retry } = side.library;
+    const startedAt = performance.now();
+    const residentMib = [];
+    let [calls, jobs] = [0, 0];
+    const worker = side.worker(async () => {
+      const turn = calls++ % 20;
+      if (turn === 0) throw new Error("failed");
+      if (turn === 1) throw new Retry("failed", { delayMs: 10 });
+      if (turn === 2) throw new Postpone({ delayMs: 10 });
+      if (++jobs === Math.floor(limit / 5) || jobs === limit)
+        residentMib.push(process.memoryUsage.rss() / 2 ** 20);
+      if (jobs === limit) void worker.stop();
+      if (turn === 3) throw new Reject("failed");
+    });
+    await worker.run();
+    return { jobs, seconds: secondsSince(startedAt), resident_mib: residentMib };
   },
 };
 

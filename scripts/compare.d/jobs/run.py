@@ -4,6 +4,10 @@ A side is a program with two commands, each of which prints `{"jobs": N, "second
 
     publish ADDRESS QUEUE CONCURRENCY SECONDS    each loop waits until its job is durable
     work ADDRESS QUEUE CONCURRENCY COUNT         timed from the first job to the last
+
+Highwater's sides have a third, which adds `"resident_mib": [AFTER_A_FIFTH, AT_THE_END]`:
+
+    fail ADDRESS QUEUE CONCURRENCY COUNT         5 % each of the calls raise, retry, postpone and reject
 """
 
 import argparse
@@ -34,6 +38,7 @@ class Result(NamedTuple):
     jobs: int
     rate: float
     peak_mib: float
+    resident_mib: Sequence[float]
 
 
 SIDES = {
@@ -84,7 +89,10 @@ class Comparison:
             str(amount),
         ]
         with subprocess.Popen(
-            [*side.command, *arguments], stdout=subprocess.PIPE
+            [*side.command, *arguments],
+            stdout=subprocess.PIPE,
+            # The worker logs every failure.
+            stderr=subprocess.DEVNULL if command == "fail" else None,
         ) as process:
             assert process.stdout
             output = process.stdout.read()
@@ -93,7 +101,10 @@ class Comparison:
             sys.exit(f"'{command}' failed for {name}")
         report = json.loads(output.splitlines()[0])
         return Result(
-            report["jobs"], report["jobs"] / report["seconds"], usage.ru_maxrss / 1024
+            report["jobs"],
+            report["jobs"] / report["seconds"],
+            usage.ru_maxrss / 1024,
+            report.get("resident_mib", ()),
         )
 
     def rates(self) -> None:
@@ -158,6 +169,19 @@ class Comparison:
         for side, (small, large) in peaks.items():
             print(f"  {side:16}{small:<8.0f}{large:.0f}")
 
+    def failures(self) -> None:
+        count = self.options.failing
+        print(
+            f"\na worker's resident MiB after {count // 5:,} and {count:,} jobs, with failing handlers"
+        )
+        settings = "--topic=failing", "--backoff=10ms", "--max-deliveries=1000"
+        with self.created("topic", "failing"):
+            self.fill("failing", count)
+            for side in (it for it in self.sides if SIDES[it].server == "highwater"):
+                with self.created("queue", side, *settings):
+                    warm, last = self.run(side, "fail", side, count).resident_mib
+                print(f"  {side:16}{warm:<8.1f}{last:.1f}")
+
 
 def summary(values: Sequence[float], spec: str) -> str:
     median = format(statistics.median(values), spec)
@@ -179,14 +203,18 @@ def main() -> None:
     parser.add_argument("--cli", required=True)
     parser.add_argument("--sides", required=True)
     parser.add_argument("--server", action="append")
-    parser.add_argument("--rounds", type=positive, default=3)
+    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=positive, default=30)
     parser.add_argument("--concurrency", type=positive, default=16)
     parser.add_argument("--backlog", type=int, default=1_000_000)
+    parser.add_argument("--failing", type=int, default=100_000)
     comparison = Comparison(parser.parse_args())
-    comparison.rates()
+    if comparison.options.rounds > 0:
+        comparison.rates()
     if comparison.options.backlog > 0:
         comparison.memory()
+    if comparison.options.failing > 0:
+        comparison.failures()
 
 
 if __name__ == "__main__":

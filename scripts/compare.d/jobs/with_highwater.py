@@ -2,8 +2,10 @@
 
 import asyncio
 import itertools
+import resource
 import time
 from dataclasses import dataclass
+from pathlib import Path
 
 import highwater_client as hw
 from load import PAYLOAD, Arguments, parse_arguments, publish_in_threads, report
@@ -31,6 +33,11 @@ async def publish_in_tasks(arguments: Arguments) -> None:
     report(sum(counts), started_at)
 
 
+def resident_mib() -> float:
+    pages = int(Path("/proc/self/statm").read_text().split()[1])
+    return pages * resource.getpagesize() / 2**20
+
+
 def work(arguments: Arguments) -> None:
     kind = hw.AsyncWorker if arguments.variant == "asyncio" else hw.Worker
     worker = kind(
@@ -45,20 +52,43 @@ def work(arguments: Arguments) -> None:
             report(arguments.amount, started_at)
             worker.stop()
 
+    calls, warm_mib = itertools.count(), 0.0
+
+    def handle_or_fail(task: Task) -> None:
+        nonlocal started_at, warm_mib
+        started_at = started_at or time.monotonic()
+        turn = next(calls) % 20
+        if turn == 0:
+            raise RuntimeError("failed")
+        if turn == 1:
+            raise hw.Retry("failed", delay=0.01)
+        if turn == 2:
+            raise hw.Postpone(delay=0.01)
+        number = next(numbers)
+        if number == arguments.amount // 5:
+            warm_mib = resident_mib()
+        if number == arguments.amount:
+            report(number, started_at, resident_mib=[warm_mib, resident_mib()])
+            worker.stop()
+        if turn == 3:
+            raise hw.Reject("failed")
+
+    handler = handle_or_fail if arguments.command == "fail" else handle
+
     async def handle_async(task: Task) -> None:
-        handle(task)
+        handler(task)
 
     if isinstance(worker, hw.AsyncWorker):
         worker.on(Task)(handle_async)
         asyncio.run(worker.run())
     else:
-        worker.on(Task)(handle)
+        worker.on(Task)(handler)
         worker.run()
 
 
 def main() -> None:
     arguments = parse_arguments()
-    if arguments.command == "work":
+    if arguments.command in ("work", "fail"):
         work(arguments)
     elif arguments.variant == "asyncio":
         asyncio.run(publish_in_tasks(arguments))

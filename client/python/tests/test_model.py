@@ -45,9 +45,8 @@ def run_seed(broker, log, seed):
 
 @pytest.fixture
 def log(monkeypatch):
-    logger, log = logging.getLogger("highwater_client"), AbortLog()
-    monkeypatch.setattr(logger, "handlers", [log])
-    monkeypatch.setattr(logger, "propagate", False)
+    log = AbortLog()
+    monkeypatch.setattr(logging.getLogger("highwater_client"), "filters", [log])
     return log
 
 

@@ -11,8 +11,8 @@ import { startBroker } from "highwater-client/testing";
 import { range } from "./support";
 
 const [FIRST = 0, END = 0] = (process.env.HIGHWATER_WORKER_SEEDS ?? "0..4").split("..").map(Number);
-/** Seeds mostly wait. */
-const PARALLEL = 16;
+/** Seeds mostly wait, but each has two threads that take time to start. */
+const PARALLEL = 8;
 
 test("worker_model", async () => {
   assert(FIRST < END, "HIGHWATER_WORKER_SEEDS is empty");

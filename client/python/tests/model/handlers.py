@@ -19,16 +19,17 @@ _CHILD_LIFETIME_S = 600
 _OUTCOMES: dict[type, Outcome] = {hw.Reject: "rejected", hw.Postpone: "postponed"}
 
 
-class AbortLog(logging.Handler):
-    """Collects the jobs whose lost lock or time limit the library has logged."""
+class AbortLog(logging.Filter):
+    """Collects the jobs whose lost lock or time limit the library has logged, and drops all lines."""
 
     def __init__(self) -> None:
         super().__init__()
         self.jobs = WeakSet[hw.Job]()
 
-    def emit(self, record: logging.LogRecord) -> None:
+    def filter(self, record: logging.LogRecord) -> bool:
         if any(it in record.getMessage() for it in ("lost the lock", "its time limit")):
             self.jobs.update(it for it in record.args or () if isinstance(it, hw.Job))
+        return False
 
 
 class Handlers:

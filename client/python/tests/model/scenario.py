@@ -78,9 +78,10 @@ def generate(seed: int) -> Scenario:
     for step in "slow", "slow", "fork":
         random.choice(scripts)[-1] = step
     if random.random() < 0.4:
-        # Adjacent jobs run together, so that their blocks add up to more than a lock.
+        # Adjacent jobs run together, so that their blocks add up to more than the slow one's lock.
         first = random.randrange(count - BLOCKING_JOBS)
-        scripts[first : first + BLOCKING_JOBS] = [["block"] for _ in range(BLOCKING_JOBS)]
+        for index, step in enumerate(["slow"] + ["block"] * BLOCKING_JOBS):
+            scripts[first + index] = [step]
     if scenario.has_time_limit:
         random.choice(scripts).insert(0, "overrun")
     # One slot stays free. A job that hangs twice has lost two workers, and must run alone.

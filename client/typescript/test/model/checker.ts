@@ -22,7 +22,7 @@ export function check(scenario: Scenario, history: History): void {
     const isAccountedFor = reasons.length > 0 || history.hasSucceeded(number);
     ensure(isAccountedFor, number, "was acknowledged without a successful handler");
     try {
-      checkScript(scenario, number, attempts, reasons[0]);
+      checkScript(scenario, history, number);
     } catch (error) {
       if (!(error instanceof Disturbance)) throw error;
       disturbance ??= error;
@@ -57,9 +57,13 @@ function checkStart(scenario: Scenario, history: History, attempt: Attempt, earl
 }
 
 /** Checks that each delivery, and the job's end, follow from the attempts before. */
-function checkScript(scenario: Scenario, number: number, attempts: Attempt[], reason?: string) {
+function checkScript(scenario: Scenario, history: History, number: number) {
+  const attempts = history.attemptsOf(number);
+  const [reason] = history.reasonsOf(number);
   let failures = 0;
-  for (const attempt of attempts) {
+  for (const [index, attempt] of attempts.entries()) {
+    if (mayExpireUnread(history, attempts[index - 1], attempt))
+      failures = Math.max(failures, attempt.deliveryCount - 1);
     if (attempt.isAborted && !outlastsItsJob(attempt))
       throw new Disturbance(`job ${number} was aborted in the step ${attempt.step}`);
     if (attempt.deliveryCount > failures + 1)
@@ -71,21 +75,35 @@ function checkScript(scenario: Scenario, number: number, attempts: Attempt[], re
   const last = attempts.at(-1);
   const isExhausted = failures >= scenario.maxDeliveries;
   const isLastAborted = isExhausted && last && outlastsItsJob(last);
-  if (reason !== undefined && !reason.includes(SCRIPTED) && !isLastAborted)
+  const hasExpired = reason !== undefined && !reason.includes(SCRIPTED);
+  if (hasExpired && !isLastAborted && !mayExpireUnread(history, last))
     throw new Disturbance(`job ${number} became a dead letter: ${reason}`);
   for (const [index, attempt] of attempts.entries()) {
     const previous = attempts[index - 1];
     if (!previous) continue;
-    const mayRepeat = previous.outcome === "failed" || previous.outcome === "postponed";
-    ensure(mayRepeat, number, `ran again after it ${previous.outcome}`);
+    ensure(mayRepeat(previous), number, `ran again after it ${previous.outcome}`);
     if (!follows(attempt, previous)) {
       const Problem = attempt.deliveryCount > previous.deliveryCount ? Disturbance : Violation;
       throw new Problem(`job ${number} ran twice at once, and no lost lock was reported`);
     }
   }
   ensure(failures <= scenario.maxDeliveries, number, "exceeded maxDeliveries");
-  const isDead = isExhausted || last?.outcome === "rejected";
+  const isDead = isExhausted || hasExpired || last?.outcome === "rejected";
   ensure((reason !== undefined) === isDead, number, `has the wrong dead letter: ${reason}`);
+}
+
+/**
+ * Returns whether handlers blocked the event loop between two attempts of a job. A response then
+ * stays in its socket, and no thread can renew the locks in it.
+ */
+function mayExpireUnread(history: History, previous?: Attempt, next?: Attempt): boolean {
+  if (previous && !mayRepeat(previous)) return false;
+  const [from, to] = [previous?.endedAt ?? 0, next?.startedAt ?? Infinity];
+  return history.attempts.some((it) => it.step === "block" && from < it.endedAt && it.endedAt < to);
+}
+
+function mayRepeat({ outcome }: Attempt): boolean {
+  return outcome === "failed" || outcome === "postponed";
 }
 
 function outlastsItsJob({ step, outcome }: Attempt): boolean {

@@ -92,9 +92,13 @@ export function generate(seed: number): Scenario {
   }
 
   for (const step of ["slow", "slow", "fork"] as const) random.choose(scripts).splice(-1, 1, step);
-  // Adjacent jobs run together, so that their blocks add up to more than a lock.
-  if (random.chance(40))
-    for (const script of adjacent(BLOCKING_JOBS)) script.splice(0, Infinity, "block");
+  // Adjacent jobs run together, so that their blocks add up to more than the slow one's lock.
+  if (random.chance(40)) {
+    for (const [index, script] of adjacent(1 + BLOCKING_JOBS).entries())
+      script.splice(0, Infinity, index === 0 ? "slow" : "block");
+    // A job that expires unread may have to run alone, which an endless hang would prevent.
+    scenario.hasLockMax ||= !scenario.hasTimeLimit;
+  }
   if (scenario.hasTimeLimit) random.choose(scripts).unshift("overrun");
   // One slot stays free. A job that hangs twice has lost two workers, and must run alone.
   const hanging = [random.choose(scripts), random.choose(scripts)];

@@ -7,6 +7,7 @@ mod acl;
 mod args;
 mod backup;
 mod commands;
+mod cron;
 mod deletion;
 mod env;
 mod failure;

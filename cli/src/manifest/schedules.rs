@@ -82,7 +82,7 @@ impl ScheduleEntry {
         Some(Self {
             topic: schedule.topic().to_owned(),
             every: rule.every_ms().map(human_duration_ms),
-            cron: rule.cron_expression().map(str::to_owned),
+            cron: crate::cron::redeclarable(rule.clone()).cron_expression().map(str::to_owned),
             time_zone: rule.time_zone_name().map(str::to_owned),
             catch_up: rule.catch_up_ms().map(human_duration_ms),
             partition: record.partition,

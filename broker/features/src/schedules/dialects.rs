@@ -33,6 +33,12 @@ pub(super) fn translate(text: &str) -> Result<String, BrokerError> {
     if text.starts_with("rate(") {
         return Err(error(text, "a rate is an interval; set 'every' instead of 'cron'"));
     }
+    if text.starts_with("CRON_TZ=") || text.starts_with("TZ=") {
+        return Err(error(text, "set the time zone separately, with 'time_zone'"));
+    }
+    if text.to_ascii_uppercase().contains(" L-") {
+        return Err(error(text, "a day before the last (L-N) is not supported, only L and LW"));
+    }
     let inner = text.strip_prefix("cron(").and_then(|rest| rest.strip_suffix(')')).unwrap_or(text);
     let mut fields: Vec<String> = inner.split_whitespace().map(str::to_owned).collect();
     // Quartz and EventBridge need `?` in one day field, which shows that the last field is the year.
@@ -186,6 +192,8 @@ mod tests {
             ("0 15 10 ? * 6-2", "for Quartz is 'FRI-MON'"),
             ("0 12 * * ? 2030", "the year must be *"),
             ("0 12 ? * 0 *", "1 (SUN) to 7 (SAT)"),
+            ("0 0 0 L-3 * ?", "(L-N) is not supported"),
+            ("CRON_TZ=UTC 0 9 * * *", "with 'time_zone'"),
             ("rate(5 minutes)", "set 'every'"),
         ] {
             let error = translate(text).and_then(|stored| check_unambiguous(&stored)).unwrap_err();

@@ -3,9 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-use highwater_client::{
-    NewSchedule, PublishTime, Recurrence, ScheduleFilter, ScheduleState, reason,
-};
+use highwater_client::{NewSchedule, PublishTime, ScheduleFilter, ScheduleState, reason};
 use serde::Serialize;
 
 use super::Restorer;
@@ -13,8 +11,8 @@ use super::select::SelectedTopic;
 use crate::backup::data::PartitionBatches;
 use crate::commands::backup::{count, report, warn};
 use crate::commands::schedule::PAGE_SCHEDULES;
-use crate::env;
 use crate::failure::{Exit, Failure};
+use crate::{cron, env};
 
 /// The maximum size of a schedule's ID.
 const ID_BYTES_MAX: usize = 256;
@@ -150,7 +148,7 @@ impl Restorer<'_> {
             while let Some(batch) = next_schedules(&mut batches, topic).await? {
                 let mut schedules = Vec::new();
                 for mut schedule in batch {
-                    schedule.recurrence = schedule.recurrence.map(unambiguous);
+                    schedule.recurrence = schedule.recurrence.map(cron::redeclarable);
                     if skips_overdue
                         && schedule.recurrence.is_some()
                         && matches!(schedule.time, PublishTime::At(at) if at <= now)
@@ -255,22 +253,6 @@ fn renamed(id: &str, topic: &str) -> String {
     format!("{}{suffix}", &renamed[..renamed.floor_char_boundary(ID_BYTES_MAX - suffix.len())])
 }
 
-/// Returns a rule with the same times. With `?` and numbers for weekdays, which earlier releases
-/// accepted, the broker would reject it as possibly Quartz's.
-fn unambiguous(rule: Recurrence) -> Recurrence {
-    let Some(cron) = rule.cron_expression() else { return rule };
-    let fields: Vec<&str> = cron.split(' ').collect();
-    if !matches!(fields[..], [_, _, _, "?", _, days] if days.contains(|it: char| it.is_ascii_digit()))
-    {
-        return rule;
-    }
-    let mut same = Recurrence::cron(cron.replace('?', "*"));
-    if let Some(catch_up_ms) = rule.catch_up_ms() {
-        same = same.catch_up(Duration::from_millis(catch_up_ms));
-    }
-    same.time_zone(rule.time_zone_name().unwrap_or_default())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -280,12 +262,5 @@ mod tests {
         assert_eq!(renamed("order-7", "copy"), "order-7~copy");
         let [a, b] = ["a", "b"].map(|last| renamed(&("é".repeat(127) + last), "copy"));
         assert!(a != b && a.len() <= ID_BYTES_MAX);
-    }
-
-    #[test]
-    fn restored_rule_keeps_its_weekdays() {
-        let rule = |cron| Recurrence::cron(cron).time_zone("UTC").catch_up(Duration::ZERO);
-        assert_eq!(unambiguous(rule("0 15 10 ? * 2-6")), rule("0 15 10 * * 2-6"));
-        assert_eq!(unambiguous(rule("0 15 10 ? * MON")), rule("0 15 10 ? * MON"));
     }
 }

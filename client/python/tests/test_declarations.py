@@ -1,9 +1,10 @@
 from queue import Queue
 
 import pytest
-from support import cli
+from support import cli, until
 
 import highwater_client as hw
+from highwater_client import _requests, _worker
 from highwater_client._declare import _find_queue
 from highwater_client._filters import covers
 from highwater_client._spelling import is_same
@@ -31,6 +32,23 @@ def test_widened_filter(client, name, caplog):
     assert filter_of(client, name) == NEW
     client.declare_queue(name, name, filter="")
     assert filter_of(client, name) == ""
+
+
+def test_widened_filter_costs_an_unhandled_job_no_delivery(broker, client, name, monkeypatch):
+    monkeypatch.setattr(_requests, "_SETTINGS_AGE_S_MAX", 3_600)
+    release = _worker._RELEASE_UNHANDLED._replace(delay_ms=10)
+    monkeypatch.setattr(_worker, "_RELEASE_UNHANDLED", release)
+    client.declare_queue(name, name, filter=OLD, max_deliveries=1)
+    worker, seen = hw.Worker(client, name, concurrency=1), []
+    worker.on("other")(print)
+    worker.use(lambda job, call_next: seen.append(job.type) or call_next())
+    with running(worker), hw.Client(broker.servers) as newer:
+        client.publish(name, "", type="a.v1")
+        until(lambda: seen and not worker.health().running)
+        newer.declare_queue(name, name, filter=NEW)
+        client.publish(name, "", type="a.v2")
+        until(lambda: len(seen) >= 3)
+    assert seen[:3] == ["a.v1", "a.v2", "a.v2"]
 
 
 def test_widened_filter_keeps_the_jobs_of_an_earlier_filter(broker, client, name):

@@ -1,4 +1,5 @@
 import dataclasses
+import json
 import threading
 import time
 
@@ -23,7 +24,7 @@ def test_health_from_start_to_stop(client, name):
     client.declare_queue(name, name, max_deliveries=1)
     worker, proceed = hw.Worker(client, name, concurrency=1, time_limit=0.05), threading.Event()
     worker.otherwise(lambda job: proceed.wait(TIMEOUT_S))
-    assert worker.health() == hw.WorkerHealth("starting", 0, None)
+    assert worker.health() == hw.WorkerHealth("starting", 0, None, True, False)
     with running(worker):
         assert reach(worker, "running").is_ready
         with pytest.raises(RuntimeError, match="only once"):
@@ -33,7 +34,7 @@ def test_health_from_start_to_stop(client, name):
         assert (stuck.running, stuck.is_alive, stuck.is_ready) == (1, True, False)
         proceed.set()
         assert reach(worker, "running").running == 0
-    assert worker.health() == hw.WorkerHealth("stopped", 0, None)
+    assert worker.health() == hw.WorkerHealth("stopped", 0, None, False, False)
     assert not worker.health().is_alive
     with pytest.raises(dataclasses.FrozenInstanceError):
         stuck.state = "running"
@@ -55,7 +56,7 @@ def test_health_in_an_outage_that_costs_every_lock(broker, client, name, monkeyp
             is_down = True
             monkeypatch.setattr(worker._requests, "_refresh_at", 0)
             health = reach(worker, "disconnected")
-            assert (health.error.retriable, health.is_alive, health.is_ready) == (True, True, False)
+            assert (bool(health.error), health.is_alive, health.is_ready) == (True, True, False)
             jobs[0]._lock.is_lost = True
             time.sleep(3 * _session._WATCH_S)
             assert worker.health().state == "disconnected"
@@ -64,7 +65,7 @@ def test_health_in_an_outage_that_costs_every_lock(broker, client, name, monkeyp
             monkeypatch.setattr(worker._requests, "_refresh_at", 0)
             reach(worker, "stuck")
             worker.stop()
-            assert worker.health() == hw.WorkerHealth("stopping", 1, None)
+            assert worker.health() == hw.WorkerHealth("stopping", 1, None, True, False)
             proceed.set()
 
 
@@ -73,6 +74,11 @@ def test_health_after_a_failure(client):
     for kind in RuntimeError, hw.NotFoundError:
         with pytest.raises(kind) as failure:
             worker.run()
-        assert worker.health() == hw.WorkerHealth("failed", 0, failure.value)
-        assert not worker.health().is_alive
+        assert json.loads(json.dumps(dataclasses.asdict(worker.health()))) == {
+            "state": "failed",
+            "running": 0,
+            "error": str(failure.value),
+            "is_alive": False,
+            "is_ready": False,
+        }
         worker.on(kind.__name__)(print)

@@ -183,7 +183,10 @@ export class Client {
    * A `filter` may differ: a wider one replaces the queue's, and a narrower one leaves it.
    */
   declareQueue(name: string, topic: string, options: QueueOptions = {}): Promise<void> {
-    return this.#write(() => declareQueue(this.cluster, name, topic, options));
+    return this.#write(async () => {
+      await declareQueue(this.cluster, name, topic, options);
+      if (options.filter !== undefined) this.cluster.declaredFilters.set(name, options.filter);
+    });
   }
 
   /** Ends the subscriptions, waits for pending writes, and disconnects. Stop the client's workers first. */

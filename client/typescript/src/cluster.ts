@@ -58,6 +58,8 @@ export function* backoffs(): Generator<number, never> {
 }
 
 export class Cluster {
+  /** By queue, for the workers of this client. */
+  readonly declaredFilters = new Map<string, string>();
   readonly #connections = new Map<string, Connection>();
   /** The seeds and the discovered nodes. The first is in use, and one that fails moves to the end. */
   #addresses: string[];

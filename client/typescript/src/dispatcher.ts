@@ -78,6 +78,7 @@ export class Dispatcher {
 
   async run(): Promise<void> {
     this.#hasStarted = true;
+    this.#locks.startStandby();
     try {
       await this.#session.refresh(this.#stopping.signal);
       this.#keepRefreshing().catch((error: unknown) => this.#fail(error));

@@ -1,4 +1,6 @@
 // What a worker reports to liveness and readiness probes.
+import { messageOf } from "./checks";
+import { HighwaterError } from "./errors";
 
 /** A worker's condition at one moment. */
 export interface WorkerHealth {
@@ -11,8 +13,8 @@ export interface WorkerHealth {
     "starting" | "running" | "disconnected" | "stuck" | "stopping" | "stopped" | "failed";
   /** The number of handlers that have not returned. */
   readonly running: number;
-  /** The fatal error, or the last retried one while `starting` or `disconnected`. */
-  readonly error: Error | undefined;
+  /** The text of the fatal error, or of the last retried one while `starting` or `disconnected`. */
+  readonly error: string | null;
   /** For a liveness probe. It stays true in an outage, which a restart would not fix. */
   readonly isAlive: boolean;
   /** For a readiness probe. */
@@ -22,8 +24,10 @@ export interface WorkerHealth {
 export function toHealth(
   state: WorkerHealth["state"],
   running: number,
-  error?: Error,
+  cause?: Error,
 ): WorkerHealth {
+  const prefix = cause instanceof HighwaterError ? `${cause.reason}: ` : "";
+  const error = cause ? prefix + messageOf(cause) : null;
   const isAlive = state !== "stopped" && state !== "failed";
   return Object.freeze({ state, running, error, isAlive, isReady: state === "running" });
 }

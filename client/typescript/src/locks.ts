@@ -93,7 +93,6 @@ export class Locks {
   readonly #held = new Set<Lock>();
   readonly #unsent: Lock[] = [];
   #isSending = false;
-  /** Started with the first job. */
   #standby: Standby<Lock[]> | undefined;
 
   constructor(session: QueueSession, concurrency: number, listener: Listener) {
@@ -111,6 +110,11 @@ export class Locks {
   get oldestLive(): Lock | undefined {
     for (const lock of this.#held) if (!lock.isLost) return lock;
     return undefined;
+  }
+
+  /** Call it before the first job, because the thread takes time to start. */
+  startStandby(): void {
+    this.#standby = new Standby(this.#listener.onError);
   }
 
   add(receipts: QueueReceipt[], lockMs: number, lockedAt: number): Lock[] {
@@ -172,8 +176,7 @@ export class Locks {
   #addToStandby(locks: Lock[]): void {
     if (locks.length === 0) return;
     const frame = this.#session.encode([{ ...EXTEND, receipts: locks.map((it) => it.receipt) }]);
-    this.#standby ??= new Standby(this.#listener.onError);
-    this.#standby.add(locks, frame, this.#standbyPlan());
+    this.#standby?.add(locks, frame, this.#standbyPlan());
   }
 
   #standbyPlan(): Plan {

@@ -3,6 +3,7 @@ import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import type { CallOptions, Cluster, Endpoint } from "./cluster";
 import { type HighwaterError, toError } from "./errors";
+import { covers } from "./filters";
 import type { Int64, QueueMessage, Settlement, SettlementFailure } from "./generated/protocol";
 import { encodeRequest, type Init, required, toNumber } from "./wire";
 
@@ -38,6 +39,7 @@ export class QueueSession {
   /** Shows a shortened `lock` before the next refresh does. */
   #lastLockMs = Infinity;
   #storesLocks = false;
+  #filter = "";
   #reportAt = 0;
 
   constructor(cluster: Cluster, queue: string, onError: (error: HighwaterError) => void) {
@@ -66,6 +68,26 @@ export class QueueSession {
     );
   }
 
+  /** Whether the queue's filter is wider than the one that this client has declared. */
+  get isFilterWider(): boolean {
+    const declared = this.#cluster.declaredFilters.get(this.#queue);
+    if (declared === undefined) return false;
+    return covers(this.#filter, declared) && !covers(declared, this.#filter);
+  }
+
+  /** Notices a widening before the next refresh would. */
+  async refreshFilter(): Promise<void> {
+    if (!this.#cluster.declaredFilters.get(this.#queue) || this.isFilterWider) return;
+    const request = { name: this.#queue, definitionOnly: true };
+    const options = { signal: this.#closed.signal };
+    try {
+      const { queue } = await this.#cluster.call("QueueService/Get", request, options);
+      this.#filter = required(queue).settings.filter ?? "";
+    } catch {
+      // The other requests report an error that persists.
+    }
+  }
+
   /** Reads the queue's settings, and discovers the nodes. */
   async refresh(stopping: AbortSignal): Promise<void> {
     const options = { ...this.#persistently(), signal: stopping };
@@ -79,6 +101,7 @@ export class QueueSession {
     this.#queueId ??= id;
     this.lockMs = parseDuration(required(settings.lock));
     this.dropsFailures = settings.on_failure === "drop";
+    this.#filter = settings.filter ?? "";
     const { broker } = await this.#cluster.metadata(topic, options);
     this.outage = undefined;
     this.#storesLocks = required(broker).featureLevel >= STORED_LOCKS_LEVEL;

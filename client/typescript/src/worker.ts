@@ -195,7 +195,10 @@ export class Worker {
     const registration = this.#find(job);
     let decodingError: unknown;
     const call = async () => {
-      if (!registration) throw noHandler(job);
+      if (!registration) {
+        await this.#session.refreshFilter();
+        throw noHandler(job);
+      }
       let data: unknown;
       try {
         data = registration.decode(job);
@@ -219,8 +222,9 @@ export class Worker {
         error instanceof Reject ||
         (error === decodingError && error instanceof InvalidRequestError);
       const failure = this.#fail(job, error, isFinal);
-      // Such a queue would discard an unhandled job after its last retry.
-      return !registration && !isFinal && this.#session.dropsFailures ? POSTPONE : failure;
+      if (registration || isFinal) return failure;
+      // Retries could run out before a newer worker takes the job.
+      return this.#session.dropsFailures || this.#session.isFilterWider ? POSTPONE : failure;
     }
   }
 

@@ -5,7 +5,7 @@ import { Client, type QueueOptions, Worker } from "highwater-client";
 import { startBroker } from "highwater-client/testing";
 import { covers } from "../dist/filters";
 import { isSame } from "../dist/spelling";
-import { cli } from "./support";
+import { cli, until } from "./support";
 
 const OLD = "type=a.v1";
 const NEW = "type=a.v1 OR type=a.v2";
@@ -44,6 +44,22 @@ test("widened_filter", async (t) => {
   await declare("");
   await declare("type=b");
   assert.deepEqual(handled, ["kept", "new"]);
+});
+
+test("a widened_filter costs an unhandled job no delivery", async () => {
+  await using broker = await startBroker();
+  const { client, servers } = broker;
+  await client.declareTopic("t");
+  await client.declareQueue("q", "t", { filter: OLD, maxDeliveries: 1 });
+  const seen: unknown[] = [];
+  await using worker = new Worker(client, "q", { onError: (_, job) => seen.push(job?.type) });
+  void worker.on("other", () => undefined).run();
+  await client.publish("t", { type: "a.v1", value: "" });
+  await until(() => seen.length >= 1);
+  await cli(servers, ["--yes", "queue", "alter", "q", "--filter", NEW]);
+  await client.publish("t", { type: "a.v2", value: "" });
+  await until(() => seen.length >= 3);
+  assert.deepEqual(seen, ["a.v1", "a.v2", "a.v2"]);
 });
 
 test("a narrowing is never taken for a widened_filter", () => {

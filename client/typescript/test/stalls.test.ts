@@ -10,6 +10,17 @@ function block(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
+test("the standby thread starts before the first job", async (t) => {
+  await using broker = await startBroker();
+  await fillQueue(broker.client, "idle", 0);
+  const onThread = t.mock.fn();
+  process.once("worker", onThread);
+  await using worker = new Worker(broker.client, "idle", { signals: [] });
+  void worker.otherwise(() => undefined).run();
+  await until(() => worker.health().isReady);
+  assert.equal(onThread.mock.callCount(), 1);
+});
+
 test("short blocks that together exceed the lock lose no lock", async () => {
   await using broker = await startBroker();
   await fillQueue(broker.client, "blocking", 10, { lock: "5s" });
@@ -100,7 +111,7 @@ test("health: an outage that costs every lock does not fail the worker", async (
     await sleep(300);
     const { state, error, isAlive, isReady } = worker.health();
     assert.deepEqual([state, isAlive, isReady], ["disconnected", true, false]);
-    assert((error as HighwaterError).retriable);
+    assert(error);
     isDown = false;
     await until(() => worker.health().state === "stuck");
   } finally {

@@ -448,21 +448,21 @@ describe("worker", { concurrency: 6 }, () => {
     worker.otherwise(() => until(() => mayReturn));
     const reach = (state: string) => until(() => worker.health().state === state);
     const summary = () => Object.values(worker.health());
-    assert.deepEqual(summary(), ["starting", 0, undefined, true, false]);
+    assert.deepEqual(summary(), ["starting", 0, null, true, false]);
     await runUntil(worker, async () => {
       await reach("running");
       await assert.rejects(worker.run(), /only once/);
-      assert.deepEqual(summary(), ["running", 0, undefined, true, true]);
+      assert.deepEqual(summary(), ["running", 0, null, true, true]);
       await client.publish("probed", { value: "" });
       await reach("stuck");
-      assert.deepEqual(summary(), ["stuck", 1, undefined, true, false]);
+      assert.deepEqual(summary(), ["stuck", 1, null, true, false]);
       mayReturn = true;
       await reach("running");
       void worker.stop();
-      assert.deepEqual(summary(), ["stopping", 0, undefined, true, false]);
+      assert.deepEqual(summary(), ["stopping", 0, null, true, false]);
       return true;
     });
-    assert.deepEqual(summary(), ["stopped", 0, undefined, false, false]);
+    assert.deepEqual(summary(), ["stopped", 0, null, false, false]);
     assert(Object.isFrozen(worker.health()));
   });
 
@@ -470,11 +470,9 @@ describe("worker", { concurrency: 6 }, () => {
     const worker = newWorker("unknown");
     for (const reason of ["INVALID_ARGUMENT", "UNKNOWN_QUEUE"]) {
       await assert.rejects(worker.run(), { reason });
-      const { state, error, isAlive } = worker.health();
-      assert.deepEqual(
-        [state, (error as HighwaterError).reason, isAlive],
-        ["failed", reason, false],
-      );
+      const { error, ...rest } = JSON.parse(JSON.stringify(worker.health()));
+      assert.deepEqual(rest, { state: "failed", running: 0, isAlive: false, isReady: false });
+      assert.match(error, new RegExp(`^${reason}: (?!${reason}).`));
       worker.on(reason, hang);
     }
   });

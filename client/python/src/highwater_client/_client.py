@@ -239,6 +239,8 @@ class Client:
             if_not_exists=True,
         )
         _declare.declare_queue(self._transport, request)
+        if filter is not None:
+            self._transport.declared_filters[name] = filter
 
     def _encode_all(self, values: Iterable[object]) -> list[pb.Record]:
         if isinstance(values, str | bytes | Mapping | BaseModel):

@@ -15,19 +15,20 @@ class WorkerHealth:
             are retried, and `stuck` while every slot holds a handler that is past its time limit
             or without its lock. After `stopping`, it is `failed` if `run` raises an error.
         running: The number of handlers that have not returned.
-        error: The fatal error, or the last retried one while `starting` or `disconnected`.
+        error: The text of the fatal error, or of the last retried one while `starting` or
+            `disconnected`.
+        is_alive: For a liveness probe. It stays true in an outage, which a restart would not fix.
+        is_ready: For a readiness probe.
     """
 
     state: State
     running: int
-    error: Exception | None
+    error: str | None
+    is_alive: bool
+    is_ready: bool
 
-    @property
-    def is_alive(self) -> bool:
-        """For a liveness probe. It stays true in an outage, which a restart would not fix."""
-        return self.state not in ("stopped", "failed")
 
-    @property
-    def is_ready(self) -> bool:
-        """For a readiness probe."""
-        return self.state == "running"
+def to_health(state: State, running: int, error: Exception | None) -> WorkerHealth:
+    text = (str(error) or type(error).__name__) if error else None
+    is_alive = state not in ("stopped", "failed")
+    return WorkerHealth(state, running, text, is_alive, state == "running")

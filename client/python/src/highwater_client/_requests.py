@@ -5,10 +5,11 @@ import socket
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from . import _proto as pb
-from ._errors import UnavailableError
+from ._errors import HighwaterError, UnavailableError
+from ._filters import covers
 from ._jobs import Job, Lock, Outcome
 from ._time import to_seconds
 from ._transport import ATTEMPT_TIMEOUT_S, Method, Transport
@@ -40,27 +41,43 @@ class QueueRequests:
         self._transport = transport
         self._worker = f"{transport.settings.client_id}@{socket.gethostname()}:{os.getpid()}"
         self._refresh_at = 0.0
+        self._filter: str | None = None
 
     @property
     def stores_locks(self) -> bool:
         """Whether locks survive a change of leader without frequent renewals."""
         return self._transport.feature_level >= _STORED_LOCKS_LEVEL
 
+    @property
+    def is_filter_wider(self) -> bool:
+        """Whether the queue's filter is wider than the one that this client has declared."""
+        declared, current = self._transport.declared_filters.get(self.queue.name), self._filter
+        if declared is None or current is None:
+            return False
+        return covers(current, declared) and not covers(declared, current)
+
+    def refresh_filter(self) -> None:
+        """Notices a widening before the next refresh would."""
+        if self._transport.declared_filters.get(self.queue.name) and not self.is_filter_wider:
+            # The other requests report an error that persists.
+            with suppress(HighwaterError):
+                self._filter = self._get().settings.get("filter", "")
+
     def refresh_if_due(self) -> None:
         """Reads the queue's settings, and discovers the nodes."""
         if self.queue.id and time.monotonic() < self._refresh_at:
             return
-        request = pb.QueueServiceGetRequest(name=self.queue.name, definition_only=True)
         try:
             with self._noting_outage():
                 self._transport.refresh()
-                queue = self._transport.attempt(_GET, request, ATTEMPT_TIMEOUT_S)[0].queue
+                queue = self._get()
         finally:
             self._refresh_at = time.monotonic() + _SETTINGS_AGE_S_MAX
         self.outage = None
         # With the first ID, the broker rejects this worker's receipts if the queue is re-created.
         queue.id = self.queue.id or queue.id
         self.queue, self.lock_s = queue, to_seconds("lock", queue.settings["lock"])
+        self._filter = queue.settings.get("filter", "")
 
     def receive(self, count: int) -> tuple[list[Job], bool]:
         """Returns up to `count` jobs, and whether the only one must run alone."""
@@ -104,6 +121,10 @@ class QueueRequests:
             for receipt in failure.receipts
         }
         return {lock: errors[lock.receipt] for lock in outcomes if lock.receipt in errors}
+
+    def _get(self) -> pb.Queue:
+        request = pb.QueueServiceGetRequest(name=self.queue.name, definition_only=True)
+        return self._transport.attempt(_GET, request, ATTEMPT_TIMEOUT_S)[0].queue
 
     @contextmanager
     def _noting_outage(self) -> Iterator[None]:

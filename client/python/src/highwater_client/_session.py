@@ -22,7 +22,7 @@ from queue import Empty, SimpleQueue
 from . import _proto as pb
 from . import _signals
 from ._errors import HighwaterError, UnavailableError
-from ._health import State, WorkerHealth
+from ._health import State, WorkerHealth, to_health
 from ._jobs import Job, Lock, Outcome
 from ._requests import QueueRequests, first_retriable
 from ._time import backoffs
@@ -132,7 +132,7 @@ class Session:
             state = "disconnected"
         else:
             state = "running" if self._stuck_since is None else "stuck"
-        return WorkerHealth(state, len(self._running), error)
+        return to_health(state, len(self._running), error)
 
     def limit(self, job: Job, time_limit_s: float) -> None:
         """Starts the time limit of a running job."""

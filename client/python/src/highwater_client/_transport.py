@@ -55,6 +55,8 @@ class Transport:
         _patching.check_client()
         self.settings = settings
         self.feature_level = 0
+        # By queue, for the workers of this client.
+        self.declared_filters: dict[str, str] = {}
         self._cluster_id = ""
         self._lock = threading.Lock()
         # The first one is in use.

@@ -17,7 +17,7 @@ from . import _proto as pb
 from ._async_client import AsyncClient
 from ._client import Client
 from ._events import adapter, check_type_name, type_name
-from ._health import WorkerHealth
+from ._health import WorkerHealth, to_health
 from ._jobs import Job, Outcome, Postpone, Reject, Retry
 from ._requests import QueueRequests
 from ._session import Session, log_fatal, logger
@@ -83,9 +83,8 @@ class _BaseWorker(ABC):
         self._session = Session(self._requests, concurrency, prefetch, timeout_s, self._start)
         self._pool = Pool("highwater-handler", concurrency)
         self._handlers: dict[str | None, _Handler] = {}
-        # It does not block, so AsyncWorker needs no thread for it.
         self._unhandled = _Handler(
-            _fail_unhandled, lambda job: job, False, True, self._time_limit_s
+            self._fail_unhandled, lambda job: job, False, False, self._time_limit_s
         )
         self._chain: tuple[Callable[..., Any], ...] = ()
         self._has_run = False
@@ -140,7 +139,7 @@ class _BaseWorker(ABC):
     def health(self) -> WorkerHealth:
         """Returns the worker's condition without blocking. Any thread may call it at any time."""
         if error := self._start_error:
-            return WorkerHealth("failed", 0, error)
+            return to_health("failed", 0, error)
         return self._session.health()
 
     @abstractmethod
@@ -174,6 +173,11 @@ class _BaseWorker(ABC):
 
     def _find(self, job: Job) -> _Handler:
         return self._handlers.get(job.type) or self._handlers.get(None) or self._unhandled
+
+    def _fail_unhandled(self, job: Job) -> NoReturn:
+        self._requests.refresh_filter()
+        what = f"the type {job.type!r}" if job.type else "an event without ce_type"
+        raise Retry(f"the worker has no handler for {what}")
 
     def _begin(self, job: Job) -> _Handler:
         """Returns the job's handler, and starts its time limit."""
@@ -234,7 +238,10 @@ class _BaseWorker(ABC):
         if isinstance(error, Reject):
             return Outcome(pb.SETTLE_ACTION_REJECT, reason)
         drops_failures = self._requests.queue.settings["on_failure"] == "drop"
-        if drops_failures and self._find(job) is self._unhandled:
+        # Retries could run out before a newer worker takes the job.
+        if self._find(job) is self._unhandled and (
+            drops_failures or self._requests.is_filter_wider
+        ):
             return _RELEASE_UNHANDLED
         delay_ms = error.delay_ms if isinstance(error, Retry) else None
         return Outcome(pb.SETTLE_ACTION_RETRY, reason, delay_ms)
@@ -349,11 +356,6 @@ class AsyncWorker(_BaseWorker):
         assert task
         self._session.time_out(job)
         task.cancel()
-
-
-def _fail_unhandled(job: Job) -> NoReturn:
-    what = f"the type {job.type!r}" if job.type else "an event without ce_type"
-    raise Retry(f"the worker has no handler for {what}")
 
 
 def _to_time_limit_s(time_limit: Duration | None) -> float | None:

@@ -280,6 +280,8 @@ export class Dispatcher {
     // A handler that blocks the event loop returns before its timer can fire.
     if (limitMs && performance.now() - startedAt > limitMs) this.#timeOut(job, lock, limitMs);
     this.#locks.settle(lock, outcome);
+    // The standby thread's plan keeps the lock until the next tick, and must not keep the job.
+    lock.onLost = undefined;
     this.#running.delete(lock);
     this.#stuckSince = undefined;
     if (this.#recentStarts.push(startedAt) > this.#options.prefetch) this.#recentStarts.shift();

@@ -3,8 +3,11 @@ import { randomUUID } from "node:crypto";
 import { messageOf } from "./checks";
 import { invalid } from "./errors";
 
-/** An unsafe integer has at least 16 digits. Most events have none, and skip the slower scan. */
-const MAY_HAVE_UNSAFE_INTEGER = /(?:^|[\s:,[])-?\d{16}/;
+/**
+ * An unsafe integer has at least 16 digits. Most events have none, and skip the slower scan. V8 skips
+ * ahead only if the digits are written out, which is four times as fast as `\d{16}`.
+ */
+const MAY_HAVE_UNSAFE_INTEGER = new RegExp("\\d".repeat(16));
 /** An escape, a quote, or a long integer that is not part of a fraction or an exponent. */
 const TOKEN = /\\.|"|(?<![\d.eE+-])-?\d{16,}(?![\d.eE])/g;
 

@@ -10,7 +10,7 @@ import {
   type SettlementFailure,
 } from "./generated/protocol";
 import type { QueueSession } from "./session";
-import { type Plan, Standby } from "./standby";
+import { Standby } from "./standby";
 import { type Init, required } from "./wire";
 
 const OUTCOMES_PER_REQUEST_MAX = 1000;
@@ -33,7 +33,6 @@ const EXTEND: Outcome = { action: SettleAction.SETTLE_ACTION_EXTEND };
 
 /** The lock of one delivery. Its times are those of `performance.now()`. */
 export class Lock {
-  readonly receivedAt = performance.now();
   renewAt: number;
   expiresAt: number;
   /** When the latest confirmed renewal was sent. */
@@ -48,6 +47,7 @@ export class Lock {
 
   constructor(
     readonly receipt: QueueReceipt,
+    readonly receivedAt: number,
     renewAt: number,
     expiresAt: number,
   ) {
@@ -119,9 +119,10 @@ export class Locks {
 
   add(receipts: QueueReceipt[], lockMs: number, lockedAt: number): Lock[] {
     const renewAt = lockedAt + this.#session.renewalMs;
-    const locks = receipts.map((receipt) => new Lock(receipt, renewAt, lockedAt + lockMs));
+    const now = performance.now();
+    const locks = receipts.map((receipt) => new Lock(receipt, now, renewAt, lockedAt + lockMs));
     for (const lock of locks) this.#held.add(lock);
-    this.#addToStandby(locks);
+    if (!this.#addToStandby(locks)) this.#updateStandby();
     return locks;
   }
 
@@ -163,30 +164,19 @@ export class Locks {
   }
 
   #updateStandby(): void {
-    const renewable = [...this.#held].filter((lock) => lock.renewAt !== Infinity);
-    // Every lock was added on its receipt, so the same number means the same locks.
-    if (this.#standby?.only?.length === renewable.length) {
-      this.#standby.postpone(this.#standbyPlan());
-    } else {
-      this.#standby?.clear();
-      this.#addToStandby(renewable);
-    }
+    const { endpoint, renewalMs } = this.#session;
+    const intervalMs = Math.max(renewalMs / 2, STANDBY_INTERVAL_MS_MIN);
+    this.#standby?.restart({ endpoint, intervalMs });
+    this.#addToStandby([...this.#held].filter((lock) => lock.renewAt !== Infinity));
   }
 
-  #addToStandby(locks: Lock[]): void {
-    if (locks.length === 0) return;
+  /** Returns false if the renewals of finished jobs have left no room. */
+  #addToStandby(locks: Lock[]): boolean {
+    if (locks.length === 0 || !this.#standby) return true;
     const frame = this.#session.encode([{ ...EXTEND, receipts: locks.map((it) => it.receipt) }]);
-    this.#standby?.add(locks, frame, this.#standbyPlan());
-  }
-
-  #standbyPlan(): Plan {
-    const { endpoint, lockMs, renewalMs } = this.#session;
-    return {
-      endpoint,
-      intervalMs: Math.max(renewalMs / 2, STANDBY_INTERVAL_MS_MIN),
-      // Each handler may block for half of the lock.
-      durationMs: (Math.min(this.#concurrency, this.#held.size) * lockMs) / 2,
-    };
+    // Each handler may block for half of the lock.
+    const durationMs = (Math.min(this.#concurrency, this.#held.size) * this.#session.lockMs) / 2;
+    return this.#standby.add(locks, frame, durationMs);
   }
 
   async #extend(locks: Lock[], sentAt: number): Promise<void> {

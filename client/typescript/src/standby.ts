@@ -9,24 +9,28 @@ import {
   receiveMessageOnPort,
   Worker as Thread,
 } from "node:worker_threads";
-import { messageOf } from "./checks";
+import { messageOf, TIMER_MS_MAX } from "./checks";
 import type { Endpoint } from "./cluster";
 import { HighwaterError } from "./errors";
 import type { SettlementFailure } from "./generated/protocol";
 import { decodeResponse } from "./wire";
 
-/** Where and when the thread sends its renewals if the event loop stops. */
+/** Holds the renewals of all the locks that a worker can have. */
+const FRAME_BYTES_MAX = 1 << 20;
+
+/** Where, and how often, the thread sends its renewals if the event loop stops. */
 export interface Plan {
   endpoint: Endpoint;
   intervalMs: number;
-  /** The thread gives up after this long, so that an endless loop does not keep its locks. */
-  durationMs: number;
 }
 
-type Command =
-  | { type: "add"; plan: Plan; id: number; frame: Uint8Array }
-  | { type: "postpone"; plan: Plan }
-  | { type: "clear" };
+/** Memory that both threads use. Posting every renewal would wake the thread, and slow the worker. */
+interface Shared {
+  /** The renewals. Each has its ID and its length in four bytes each, and then its request. */
+  frames: Uint8Array;
+  /** Three words: how often `frames` was cleared, its bytes in use, and the duration of `add`. */
+  state: Int32Array;
+}
 
 interface Reply {
   id: number;
@@ -41,28 +45,25 @@ interface Reply {
  * its parameters and globals, and no syntax for which a bundler inserts a helper: no named inner
  * function (esbuild's `keepNames`), spread or `async`.
  */
-function program(http2: typeof Http2, port: MessagePort): void {
-  const frames = new Map<number, Uint8Array>();
-  let plan: Plan;
+function program(http2: typeof Http2, data: Shared & { port: MessagePort }): void {
+  const { port, frames, state } = data;
   let timer: NodeJS.Timeout | undefined;
 
-  port.on("message", (command: Command) => {
-    if (command.type === "add") {
-      frames.set(command.id, command.frame);
-    } else {
-      clearInterval(timer);
-      timer = undefined;
-    }
-    if (command.type === "clear") return frames.clear();
-    plan = command.plan;
+  port.on("message", ({ endpoint, intervalMs }: Plan) => {
     const since = performance.now();
-    timer ??= setInterval(() => {
-      if (performance.now() - since >= plan.durationMs) return;
+    clearInterval(timer);
+    timer = setInterval(() => {
+      const clearings = Atomics.load(state, 0);
+      const copy = Buffer.from(frames.slice(0, Atomics.load(state, 1)));
+      const isTorn = Atomics.load(state, 0) !== clearings;
+      if (isTorn || !copy.length || performance.now() - since >= Atomics.load(state, 2)) return;
       // A failure needs no handling: the next interval tries again, and the worker reports a lost lock.
-      const { url, tls, headers } = plan.endpoint;
+      const { url, tls, headers } = endpoint;
       const session = http2.connect(url, Object.assign({}, tls)).on("error", () => undefined);
-      setTimeout(() => session.destroy(), Math.max(2 * plan.intervalMs, 5000));
-      frames.forEach((frame, id) => {
+      setTimeout(() => session.destroy(), Math.max(2 * intervalMs, 5000));
+      for (let at = 0; at < copy.length; at += 8 + copy.readUInt32LE(at + 4)) {
+        const id = copy.readUInt32LE(at);
+        const frame = copy.subarray(at + 8, at + 8 + copy.readUInt32LE(at + 4));
         const reply: Reply = { id, sentAt: process.hrtime.bigint(), headers: {}, chunks: [] };
         session
           .request(headers)
@@ -72,18 +73,20 @@ function program(http2: typeof Http2, port: MessagePort): void {
           .on("data", (chunk: Buffer) => reply.chunks.push(chunk))
           .on("end", () => port.postMessage(reply))
           .end(frame);
-      });
-    }, plan.intervalMs);
+      }
+    }, intervalMs);
   });
 }
 
-const SOURCE = `(${program})(require("node:http2"), require("node:worker_threads").workerData.port)`;
+const SOURCE = `(${program})(require("node:http2"), require("node:worker_threads").workerData)`;
 
 /** Controls the thread. `T` identifies the locks of a renewal. */
 export class Standby<T> {
   readonly #port;
   readonly #thread: Thread | undefined;
   readonly #planned = new Map<number, T>();
+  readonly #frames = Buffer.from(new SharedArrayBuffer(FRAME_BYTES_MAX));
+  readonly #state = new Int32Array(new SharedArrayBuffer(3 * Int32Array.BYTES_PER_ELEMENT));
   #nextId = 0;
 
   constructor(onError: (error: HighwaterError) => void) {
@@ -98,7 +101,7 @@ export class Standby<T> {
       const options = { eval: true, execArgv: [], env: {} };
       this.#thread = new Thread(SOURCE, {
         ...options,
-        workerData: { port },
+        workerData: { port, frames: this.#frames, state: this.#state },
         transferList: [port],
       });
       this.#thread.on("error", report).unref();
@@ -108,26 +111,29 @@ export class Standby<T> {
     }
   }
 
-  /** The locks of the only renewal, unless there are several or none. */
-  get only(): T | undefined {
-    return this.#planned.size === 1 ? this.#planned.get(this.#nextId - 1) : undefined;
-  }
-
-  /** Adds an encoded Acknowledge request, which the thread repeats until `clear`. */
-  add(locks: T, frame: Buffer, plan: Plan): void {
-    const id = this.#nextId++;
+  /**
+   * Adds an encoded Acknowledge request, which the thread repeats until `restart`. It gives up after
+   * `durationMs`, so that an endless loop does not keep its locks. Returns false if there is no room.
+   */
+  add(locks: T, frame: Buffer, durationMs: number): boolean {
+    const at = Atomics.load(this.#state, 1);
+    if (at + 8 + frame.length > FRAME_BYTES_MAX) return false;
+    const id = this.#nextId++ >>> 0;
     this.#planned.set(id, locks);
-    this.#post({ type: "add", plan, id, frame });
+    this.#frames.writeUInt32LE(id, at);
+    this.#frames.writeUInt32LE(frame.length, at + 4);
+    frame.copy(this.#frames, at + 8);
+    Atomics.store(this.#state, 2, Math.min(durationMs, TIMER_MS_MAX));
+    Atomics.store(this.#state, 1, at + 8 + frame.length);
+    return true;
   }
 
-  /** Keeps the renewals, and restarts the thread's wait, because the event loop is running. */
-  postpone(plan: Plan): void {
-    this.#post({ type: "postpone", plan });
-  }
-
-  clear(): void {
-    if (this.#planned.size > 0) this.#post({ type: "clear" });
+  /** Drops the renewals, and restarts the thread's wait, because the event loop is running. */
+  restart(plan: Plan): void {
+    Atomics.store(this.#state, 1, 0);
+    Atomics.add(this.#state, 0, 1);
     this.#planned.clear();
+    this.#port.postMessage(plan);
   }
 
   /** Returns the responses to the renewals that were sent since the last call. */
@@ -152,9 +158,5 @@ export class Standby<T> {
   close(): void {
     this.#port.close();
     void this.#thread?.terminate();
-  }
-
-  #post(command: Command): void {
-    this.#port.postMessage(command);
   }
 }

@@ -33,7 +33,7 @@ pub(crate) use backup::{
     Backup, BackupLocation, CreateBackup, CredentialSource, Prune, Restore, RestoreTopic,
     RunChoice, StoreArgs,
 };
-pub(crate) use cluster::Cluster;
+pub(crate) use cluster::{BalanceMode, Cluster};
 pub(crate) use dead_letters::{GroupLetterArgs, LetterArgs};
 pub(crate) use mirror::{Mirror, MirrorDefinition, MirrorStop};
 pub(crate) use queue::{ConsumeQueue, MessageArgs, Queue};

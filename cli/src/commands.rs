@@ -4,10 +4,12 @@ mod access;
 mod acl;
 mod apply;
 mod backup;
+mod balance;
 pub(crate) mod cluster;
 mod consume;
 mod dead_letters;
 mod diagnosis;
+mod drain;
 mod export;
 mod finalize;
 mod group;
@@ -41,6 +43,7 @@ use highwater_client::{
 };
 use serde::Serialize;
 
+use self::health::Stop;
 use crate::args::{Cluster, Command, Global, OutputArgs, clean_value, env_var};
 use crate::env;
 use crate::failure::{Exit, Failure};
@@ -180,6 +183,24 @@ impl Session {
         }
     }
 
+    /// Fails if `what` needs a higher feature level than the cluster's. The broker's own error is
+    /// retriable, so the client would wait for the upgrade.
+    pub(crate) async fn require_feature_level(
+        &self,
+        admin: &Admin,
+        what: &str,
+        needed: u32,
+    ) -> Result<(), Failure> {
+        let cluster = self.with_timeout("describing the cluster", admin.cluster_info()).await?;
+        let level = cluster.broker.feature_level;
+        // A node that has not joined yet reports 0.
+        if level == 0 || level >= needed {
+            return Ok(());
+        }
+        let message = format!("{what} needs feature level {needed}, and the cluster is at {level}");
+        Err(Failure::error(message).hint("upgrade all nodes and run 'broker-cli cluster finalize'"))
+    }
+
     /// Returns the output format. `-o` after the subcommand overrides `-o` before it.
     pub(crate) fn format(&self, out: OutputArgs) -> Format {
         out.format.or(self.output).unwrap_or_default()
@@ -258,7 +279,10 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
         Cluster::Info { out } => cluster::info(session, out).await,
         Cluster::Health { readyz: Some(address), .. } => cluster::ready(session, &address).await,
         Cluster::Health { wait, without: Some(node), out, .. } => {
-            health::check_safe_to_stop(session, node, wait, out).await
+            health::check_safe_to_stop(session, &Stop::Node(node), wait, out).await
+        }
+        Cluster::Health { wait, without_rack: Some(rack), out, .. } => {
+            health::check_safe_to_stop(session, &Stop::Rack(rack), wait, out).await
         }
         Cluster::Health { wait, out, .. } => health::health(session, wait, out).await,
         Cluster::Recover {
@@ -291,7 +315,14 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
         Cluster::Finalize { dry_run, out } => finalize::run(session, dry_run, out).await,
         Cluster::AddNode { node } => nodes::add(session, node).await,
         Cluster::RemoveNode { node, wait } => nodes::remove(session, node, wait).await,
-        Cluster::Rebalance { execute, out } => nodes::rebalance(session, execute, out).await,
+        Cluster::Balance { mode: None, out } => balance::show(session, out).await,
+        Cluster::Balance { mode: Some(mode), out } => balance::set_mode(session, mode, out).await,
+        Cluster::Rebalance { cancel: true, out, .. } => balance::cancel(session, out).await,
+        Cluster::Rebalance { execute, out, .. } => balance::rebalance(session, execute, out).await,
+        Cluster::Drain { node, undo: true, out, .. } => drain::undo(session, node, out).await,
+        Cluster::Drain { node, duration, out, .. } => {
+            drain::drain(session, node, duration, out).await
+        }
     }
 }
 

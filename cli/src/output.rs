@@ -153,6 +153,11 @@ pub(crate) fn list<T: ToString>(values: &[T]) -> String {
     values.iter().map(T::to_string).collect::<Vec<_>>().join(", ")
 }
 
+/// Formats each text as one line of a list.
+pub(crate) fn bullets(texts: &[String]) -> String {
+    texts.iter().map(|text| format!("- {}\n", escape::line(text))).collect()
+}
+
 /// Formats a count with its noun: `1 topic`, `2 topics`.
 pub(crate) fn count(number: impl std::fmt::Display, noun: &str) -> String {
     match number.to_string().as_str() {

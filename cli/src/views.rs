@@ -5,6 +5,7 @@
 //! `highwater_client::views`; these modules fill them from the client's types.
 
 mod access;
+mod balance;
 mod blocking;
 mod group;
 mod queue;
@@ -14,6 +15,7 @@ mod transaction;
 
 use std::collections::BTreeMap;
 
+use highwater_client::balance::NodeCondition;
 use highwater_client::views::record::{HeaderView, Text};
 use highwater_client::views::topic::TopicSummaryView;
 use highwater_client::{
@@ -27,6 +29,7 @@ use serde_json::value::RawValue;
 use crate::output::Format;
 
 pub(crate) use access::{AuthView, ClientQuotaView, ExplanationView, QuotaView, credentials, user};
+pub(crate) use balance::{BalanceView, CancellationView, ModeView};
 pub(crate) use blocking::BlockingView;
 pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
 pub(crate) use queue::{
@@ -347,6 +350,34 @@ pub(crate) struct NodeView {
     pub(crate) version: String,
     pub(crate) state: String,
     pub(crate) rack: String,
+    #[serde(flatten)]
+    pub(crate) condition: ConditionView,
+}
+
+/// A node's vote, disk and drain. Null stands for unknown.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct ConditionView {
+    pub(crate) voter: Option<bool>,
+    pub(crate) disk_free_bytes: Option<u64>,
+    pub(crate) disk_capacity_bytes: Option<u64>,
+    pub(crate) disk_stalled: Option<bool>,
+    pub(crate) drained: Option<bool>,
+    /// Also null if the node is not drained.
+    pub(crate) drained_until_ms: Option<i64>,
+}
+
+impl From<&NodeCondition> for ConditionView {
+    fn from(node: &NodeCondition) -> Self {
+        let reports_disk = node.is_disk_stalled || node.disk_free_bytes.is_some();
+        Self {
+            voter: Some(node.is_voter),
+            disk_free_bytes: node.disk_free_bytes,
+            disk_capacity_bytes: node.disk_capacity_bytes,
+            disk_stalled: reports_disk.then_some(node.is_disk_stalled),
+            drained: Some(node.drained_until_ms.is_some()),
+            drained_until_ms: node.drained_until_ms,
+        }
+    }
 }
 
 impl NodeView {
@@ -362,6 +393,7 @@ impl NodeView {
             version: String::new(),
             state: "removed".to_owned(),
             rack: String::new(),
+            condition: (&NodeCondition::default()).into(),
         }
     }
 }
@@ -378,6 +410,7 @@ impl From<NodeDescription> for NodeView {
             version: node.version,
             state: node.state.to_string(),
             rack: node.rack,
+            condition: ConditionView::default(),
         }
     }
 }

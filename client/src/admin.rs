@@ -317,9 +317,10 @@ impl Admin {
     /// `execute` is set.
     pub async fn rebalance(&self, execute: bool) -> Result<RebalancePlan, AdminError> {
         let request = v1::RebalanceRequest { execute };
-        // Safe to retry: partitions that are already moving are skipped.
-        let response = self.call(RetryMode::Always, request).await?;
-        Ok(response.into())
+        // Safe to retry: partitions that are already moving are skipped. But a retry does not
+        // report the moves that were started before it, so the first attempt is not cut short.
+        let options = CallOptions { is_slow: execute, ..CallOptions::default() };
+        Ok(self.call_with(options, request).await?.into_inner().into())
     }
 
     /// Reads once from a partition, through any node. To read continuously, use

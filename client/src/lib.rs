@@ -89,6 +89,7 @@ pub mod ask;
 mod audit;
 mod backlog;
 mod backup;
+pub mod balance;
 mod breaker;
 mod client;
 mod config;

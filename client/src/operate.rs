@@ -112,22 +112,27 @@ impl From<ClusterHealth> for HealthCheck {
     }
 }
 
+impl HealthCheck {
+    pub(crate) fn from_wire(response: v1::CheckHealthResponse) -> Self {
+        let problem = |problem: v1::HealthProblem| HealthProblem {
+            text: problem.text,
+            needs_operator: problem.needs_operator,
+        };
+        Self {
+            is_safe: response.is_safe,
+            problems: response.problems.into_iter().map(problem).collect(),
+            in_progress: response.in_progress,
+            notices: response.notices,
+        }
+    }
+}
+
 impl Admin {
     /// Checks that the cluster has no problems and no operations in progress, so that maintenance
     /// can move to the next node. With `without_node`, checks whether that node can be stopped now.
     pub async fn check_health(&self, without_node: Option<u64>) -> Result<HealthCheck, AdminError> {
         let request = v1::CheckHealthRequest { without_node_id: without_node.unwrap_or(0) };
-        let response = self.call(RetryMode::Always, request).await?;
-        let problem = |problem: v1::HealthProblem| HealthProblem {
-            text: problem.text,
-            needs_operator: problem.needs_operator,
-        };
-        Ok(HealthCheck {
-            is_safe: response.is_safe,
-            problems: response.problems.into_iter().map(problem).collect(),
-            in_progress: response.in_progress,
-            notices: response.notices,
-        })
+        Ok(HealthCheck::from_wire(self.call(RetryMode::Always, request).await?))
     }
 
     /// Gives every partition of a topic `replication_factor` replicas, and returns how many

@@ -46,6 +46,8 @@ pub(crate) struct CallOptions<'a> {
     pub(crate) retry_mode: RetryMode,
     /// The limit for all attempts together, instead of the client's request timeout.
     pub(crate) timeout: Option<Duration>,
+    /// Whether one attempt may take all of that time, even though the call can be retried.
+    pub(crate) is_slow: bool,
     pub(crate) isolation: Isolation,
     /// How long the request asks the broker to wait.
     pub(crate) wait_max: Duration,
@@ -125,8 +127,8 @@ impl Admin {
                 // If the call can be retried, limit this attempt so that an unresponsive node
                 // leaves time to try the others.
                 let attempt_timeout = match options.retry_mode {
-                    RetryMode::Always => remaining / node_count.min(2),
-                    RetryMode::IfNotApplied => remaining,
+                    RetryMode::Always if !options.is_slow => remaining / node_count.min(2),
+                    RetryMode::Always | RetryMode::IfNotApplied => remaining,
                 };
                 let mut request = Request::new(message());
                 request.extensions_mut().insert(BrokerWait(options.wait_max));

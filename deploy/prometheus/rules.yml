@@ -1,7 +1,8 @@
 # Alerts for Highwater. docs/reference/metrics.md lists every series used here except Prometheus' `up` and those of backups.
 # docs/guides/runbook.md has a runbook entry for each alert.
 # Use one scrape job per cluster: every rule keeps the `job` label to identify the cluster.
-# Tested by rules_test.yml: promtool check rules rules.yml && promtool test rules rules_test.yml
+# With `metrics.compact`, a series covers all partitions of a topic, and matches partition="".
+# Tested by scripts/monitoring.
 groups:
   - name: highwater-service
     rules:
@@ -13,6 +14,14 @@ groups:
         annotations:
           summary: "{{ $value }} node(s) of {{ $labels.job }} are unreachable"
           action: "broker-cli cluster health lists them; see docs/guides/runbook.md, 'A machine died'"
+
+      - alert: HighwaterLinkBroken
+        expr: highwater_links_broken + highwater_links_relayed > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no direct link to {{ $value }} running node(s)"
+          action: "broker-cli cluster health names the links; check routes and firewalls for port 7421"
 
       - alert: HighwaterNodeNotReady
         expr: highwater_ready == 0
@@ -32,11 +41,12 @@ groups:
           action: "run broker-cli cluster health from another host; if the cluster is up, check access to port 7422"
 
       - alert: HighwaterPartitionWithoutLeader
-        expr: sum by (job, topic, partition) (highwater_partition_leader) == 0
+        # The sums also cover older versions and a lost majority. With compact metrics, only that of the metadata group is complete.
+        expr: max by (job, topic, partition) (highwater_partition_leaderless) == 1 or (sum by (job, topic, partition) (highwater_partition_leader) == 0 unless on (job) highwater_partition_leader{partition=""}) or (sum by (job, topic) (highwater_partition_leader{topic="__metadata"}) == 0 and on (job) highwater_partition_leader{partition=""})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.topic }}/{{ $labels.partition }} has no leader and accepts no writes"
+          summary: "{{ $labels.topic }}{{ with $labels.partition }}/{{ . }}{{ end }} has no leader and accepts no writes"
           action: "broker-cli cluster health shows how many of its replicas are alive"
 
       - alert: HighwaterPublishingFails
@@ -121,7 +131,8 @@ groups:
 
       - alert: HighwaterQueueBehind
         # An old message alone may only be in its backoff, so others must be waiting too.
-        expr: max by (job, queue) (highwater_queue_oldest_message_seconds) > 900 and sum by (job, queue) (highwater_queue_messages{state="ready"}) > 0 unless sum by (job, queue) (highwater_queue_partitions{state="paused"}) > 0
+        # The age of `other` already leaves out paused queues.
+        expr: max by (job, queue) (highwater_queue_oldest_message_seconds) > 900 and sum by (job, queue) (highwater_queue_messages{state="ready"}) > 0 unless sum by (job, queue) (highwater_queue_partitions{state="paused", queue!="other"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -131,7 +142,8 @@ groups:
       - alert: HighwaterQueueMessagesExpired
         # The sum dips while a partition has no leader, so compare with an earlier maximum.
         # Without one, compare a new queue with 0, and a newly scraped cluster with its lowest count.
-        expr: sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"}) - (max_over_time(sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"})[30m:1m] offset 30m) or (0 * sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"}) and on (job) highwater_ready offset 32m) or min_over_time(sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"})[32m:15s])) > 0
+        # A queue is not new if it may have been a part of `other`.
+        expr: sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"}) - (max_over_time(sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"})[30m:1m] offset 30m) or (0 * sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"}) and on (job) highwater_ready offset 32m unless on (job) highwater_queue_filtered_events{queue="other"} offset 32m) or min_over_time(sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"})[32m:15s])) > 0
         labels: {severity: critical}
         annotations:
           summary: "retention deleted {{ $value }} unfinished message(s) of queue {{ $labels.queue }} in the last 30 minutes"
@@ -140,7 +152,8 @@ groups:
       - alert: HighwaterDeadLetters
         # Compare with the lowest count in 30 minutes, since retention lowers it, or with 0 for a new topic: the
         # first dead letter creates it. The count of a large partition is an estimate, so the log must have grown too.
-        expr: sum by (job, topic) ((max by (job, topic, partition) (highwater_partition_dead_letters) unless max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m)) or (max by (job, topic, partition) (highwater_partition_dead_letters) - min by (job, topic, partition) (min_over_time(highwater_partition_dead_letters[30m])) and max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}) > max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m))) > 0
+        # With compact metrics, compare a topic's offsets. Their sum dips or doubles while leaders change, hence the quantiles.
+        expr: sum by (job, topic) ((max by (job, topic, partition) (highwater_partition_dead_letters{partition!=""}) unless max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m)) or (max by (job, topic, partition) (highwater_partition_dead_letters{partition!=""}) - min by (job, topic, partition) (min_over_time(highwater_partition_dead_letters{partition!=""}[30m])) and max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}) > max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m))) > 0 or (quantile_over_time(0.5, sum by (job, topic) (highwater_partition_high_watermark{topic=~".+[.]dead-letter", partition=""})[3m:30s]) - (quantile_over_time(0.9, sum by (job, topic) (highwater_partition_high_watermark{topic=~".+[.]dead-letter", partition=""})[30m:30s] offset 30m) or (0 * sum by (job, topic) (highwater_partition_high_watermark{topic=~".+[.]dead-letter", partition=""}) and on (job) highwater_ready offset 32m unless on (job) highwater_partition_leader{topic="other.dead-letter"} offset 32m)) > 0 and sum by (job, topic) (highwater_partition_dead_letters{partition=""}) > 0 unless on (job) highwater_partition_leader{topic="__metadata", partition="0"} offset 34m)
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} event(s) were dead-lettered to {{ $labels.topic }} in the last 30 minutes"
@@ -158,7 +171,8 @@ groups:
       - alert: HighwaterNoSpareReplica
         # Partitions that have lost a replica and would lose their quorum with one more. Fully replicated
         # partitions with only one or two replicas do not fire.
-        expr: count by (job) (highwater_partition_in_sync_replicas < highwater_partition_replicas and highwater_partition_in_sync_replicas <= floor(highwater_partition_replicas / 2) + 1)
+        # Older versions lack the first series.
+        expr: sum by (job) (highwater_partitions_without_spare) > 0 or count by (job) (highwater_partition_in_sync_replicas < highwater_partition_replicas and highwater_partition_in_sync_replicas <= floor(highwater_partition_replicas / 2) + 1)
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -172,6 +186,24 @@ groups:
         annotations:
           summary: "{{ $value }} internal or recovered partition(s) of {{ $labels.job }} have too few replicas"
           action: "broker-cli cluster health names their topics; start or add nodes, and the replicas follow"
+
+      - alert: HighwaterMovesWaiting
+        # The cluster redirects its own moves if it can. The lowest count is that of a node that is not cut off.
+        expr: min by (job) (highwater_moves_waiting) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partition move(s) of {{ $labels.job }} cannot continue"
+          action: "broker-cli cluster balance shows what each waits for"
+
+      - alert: HighwaterDiskStalled
+        # Every node reports it, because the stalled one may not respond to a scrape.
+        expr: max by (job, node) (highwater_disk_stalled) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the disk of node {{ $labels.node }} of {{ $labels.job }} has stalled"
+          action: "stop no other node; check dmesg and the volume's status on that machine"
 
       - alert: HighwaterDiskFull
         expr: highwater_disk_reserve_whole == 0
@@ -196,16 +228,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "node {{ $labels.node }} is not catching up on {{ $labels.topic }}/{{ $labels.partition }}"
+          summary: "node {{ $labels.node }} is not catching up{{ if $labels.topic }} on {{ $labels.topic }}/{{ $labels.partition }}{{ end }}"
           action: "its disk or its network is too slow; compare highwater_sync_seconds across the nodes"
 
       - alert: HighwaterReplicaStaysDamaged
         # Repair from other replicas starts automatically and takes minutes.
-        expr: highwater_partition_quarantined == 1
+        expr: highwater_partition_quarantined > 0
         for: 30m
         labels: {severity: critical}
         annotations:
-          summary: "the replica of {{ $labels.topic }}/{{ $labels.partition }} on {{ $labels.instance }} could not be repaired"
+          summary: "the replica of {{ $labels.topic }}{{ with $labels.partition }}/{{ . }}{{ end }} on {{ $labels.instance }} could not be repaired"
           action: "docs/guides/runbook.md, 'One replica is damaged'"
 
       - alert: HighwaterDiskRots
@@ -233,8 +265,8 @@ groups:
 
       - alert: HighwaterElectionsGoOn
         # A restart causes a few seconds of elections. Two per minute for 30 minutes indicate a flapping node or link.
-        # Each new partition holds an election too, so the leader of an existing one must have changed.
-        expr: sum by (job) (rate(highwater_elections_started_total[10m])) > 0.03 and sum by (job) (changes((highwater_partition_leader_epoch > 0)[10m:1m])) > 0
+        # Each new partition holds an election too, so the leader of an existing one must have changed. So does a leader that moves.
+        expr: sum by (job) (rate(highwater_elections_started_total[10m])) > 0.03 and sum by (job) (changes((highwater_partition_leader_epoch > 0)[10m:1m])) > 0 unless max by (job) (max_over_time((highwater_partitions_moving - highwater_moves_waiting)[10m:1m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -35,6 +35,68 @@ tests:
               summary: "n1 is running but not ready"
               action: "GET /readyz?verbose on its HTTP port shows what it is waiting for"
 
+  - name: a link is broken or relayed; a restart does not fire
+    interval: 1m
+    input_series:
+      - {series: 'highwater_links_broken{job="highwater",instance="n1"}', values: '0 1 0x8'}
+      - {series: 'highwater_links_relayed{job="highwater",instance="n1"}', values: '0 0 1x8'}
+      - {series: 'highwater_links_broken{job="highwater",instance="n2"}', values: '0 1 0x8'}
+      - {series: 'highwater_links_relayed{job="highwater",instance="n2"}', values: '0x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: HighwaterLinkBroken, exp_alerts: []}
+      - eval_time: 6m
+        alertname: HighwaterLinkBroken
+        exp_alerts:
+          - exp_labels: {job: highwater, instance: n1, severity: warning}
+            exp_annotations:
+              summary: "n1 has no direct link to 1 running node(s)"
+              action: "broker-cli cluster health names the links; check routes and firewalls for port 7421"
+
+  - name: a disk has stalled, as two other nodes report; one long sync does not fire
+    interval: 1m
+    input_series:
+      - {series: 'highwater_disk_stalled{job="highwater",instance="n1",node="3"}', values: '_ 1x5'}
+      - {series: 'highwater_disk_stalled{job="highwater",instance="n2",node="3"}', values: '_ 1x5'}
+      - {series: 'highwater_disk_stalled{job="highwater",instance="n1",node="2"}', values: '_ 1 stale'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HighwaterDiskStalled, exp_alerts: []}
+      - eval_time: 2m
+        alertname: HighwaterDiskStalled
+        exp_alerts:
+          - exp_labels: {job: highwater, node: "3", severity: critical}
+            exp_annotations:
+              summary: "the disk of node 3 of highwater has stalled"
+              action: "stop no other node; check dmesg and the volume's status on that machine"
+
+  - name: moves cannot continue; the view of a node that is cut off does not fire
+    interval: 1m
+    input_series:
+      - {series: 'highwater_moves_waiting{job="highwater",instance="n1"}', values: '2x40'}
+      - {series: 'highwater_moves_waiting{job="highwater-b",instance="m1"}', values: '2x40'}
+      - {series: 'highwater_moves_waiting{job="highwater-b",instance="m2"}', values: '0x40'}
+    alert_rule_test:
+      - {eval_time: 29m, alertname: HighwaterMovesWaiting, exp_alerts: []}
+      - eval_time: 30m
+        alertname: HighwaterMovesWaiting
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: "2 partition move(s) of highwater cannot continue"
+              action: "broker-cli cluster balance shows what each waits for"
+
+  - name: an hour of balancing, with an additional replica and new leaders, fires nothing
+    interval: 1m
+    input_series:
+      - {series: 'highwater_partitions_moving{job="highwater",instance="n1"}', values: '8x60'}
+      - {series: 'highwater_moves_waiting{job="highwater",instance="n1"}', values: '0x60'}
+      - {series: 'highwater_elections_started_total{job="highwater",instance="n1"}', values: '0+10x60'}
+      - {series: 'highwater_partition_leader_epoch{job="highwater",instance="n1",topic="orders",partition="0"}', values: '1+1x60'}
+      - {series: 'highwater_partition_replicas{job="highwater",instance="n1",topic="orders",partition="0"}', values: '3x60'}
+      - {series: 'highwater_partition_in_sync_replicas{job="highwater",instance="n1",topic="orders",partition="0"}', values: '3x30 4x30'}
+      - {series: 'highwater_partitions_without_spare{job="highwater",instance="n1"}', values: '0x60'}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 60m, exp_samples: []}
+
   - name: nothing can be scraped
     interval: 1m
     input_series:

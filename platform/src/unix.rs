@@ -132,15 +132,16 @@ pub trait FileSystemSync: Debug + Send + Sync {
     fn run(&self, dir: &File) -> io::Result<()>;
 }
 
-/// Returns the bytes that an ordinary user can still write to the file system of `dir`, and its
-/// size.
-pub fn free_and_total_bytes(dir: &File) -> io::Result<(u64, u64)> {
+/// Returns the bytes that an ordinary user can still write to the file system of `dir`, the further
+/// bytes that only root can, and its size.
+pub fn free_reserved_and_total_bytes(dir: &File) -> io::Result<[u64; 3]> {
     // On macOS, `statvfs` truncates block counts to 32 bits.
     #[cfg(target_os = "macos")]
     let (block_bytes, stats) = rustix::fs::fstatfs(dir).map(|it| (u64::from(it.f_bsize), it))?;
     #[cfg(not(target_os = "macos"))]
     let (block_bytes, stats) = rustix::fs::fstatvfs(dir).map(|it| (it.f_frsize, it))?;
-    Ok((stats.f_bavail.saturating_mul(block_bytes), stats.f_blocks.saturating_mul(block_bytes)))
+    let blocks = [stats.f_bavail, stats.f_bfree.saturating_sub(stats.f_bavail), stats.f_blocks];
+    Ok(blocks.map(|count| count.saturating_mul(block_bytes)))
 }
 
 /// Zero-fills `from..to`.

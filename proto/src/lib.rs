@@ -5,6 +5,8 @@
 //! opens no sockets or files, and holds no broker or client state.
 
 pub mod admin_socket;
+#[doc(hidden)]
+pub mod balance;
 pub mod batch;
 pub mod bounded;
 pub mod client_id;

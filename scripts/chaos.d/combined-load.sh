@@ -24,7 +24,7 @@ plan_combined() {
     local name names
     [ "$clients" = combined ] || die 'the combined workload cannot run with other clients'
     [ -z "$only" ] || die 'the combined workload takes --steps instead of --only'
-    all+=(transfer_leaders "${operations[@]}")
+    all+=(transfer_leaders "${operations[@]}" ${has_racks:+"${rack_operations[@]}"})
     IFS=, read -ra plan <<<"$steps"
     IFS=,+ read -ra names <<<"$steps"
     for name in "${names[@]}"; do
@@ -80,6 +80,15 @@ run_admin() { "${client[@]}" "$bin/broker-cli" --server "$(servers)" --timeout "
 try_admin() { output=$(run_admin "$@" 2>&1); }
 admin() { try_admin "$@" || die "round $round: broker-cli $*: $output"; }
 
+# Repeats the command after $1, which names what it waits for, until it succeeds.
+eventually() {
+    local deadline=$((SECONDS + deadline_s))
+    until "${@:2}"; do
+        [ "$SECONDS" -lt "$deadline" ] || die "round $round: waited in vain until $1: $output"
+        sleep 0.5
+    done
+}
+
 # Creates $1.pem and $1.key. The certificate is also valid on a node whose clock is wrong.
 make_certificate() {
     output=$(faketime -f -100d openssl req -x509 -days 1000 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
@@ -109,7 +118,7 @@ equip_node() {
 add_machine() {
     [ -z "${place[$1]:-}" ] || return 0
     plug_in_node "$1"
-    equip_node "$1"
+    [ -z "$combined" ] || equip_node "$1"
 }
 
 # Makes the arguments the founders and the only nodes of the cluster.
@@ -129,7 +138,7 @@ set_nodes() {
             seeds_of[$node]+=${seeds_of[$node]:+,}$(host "$other"):$(($(client_port "$other") + 1))
         done
     done
-    about_nodes set_nodes
+    [ -z "$combined" ] || about_nodes set_nodes
 }
 
 # Starts an empty cluster whose only user is the operator.
@@ -178,6 +187,10 @@ take_step() {
     [ "$1" = commands ] || return 0
     # The topics outlive the round, and later faults need their replicas.
     for topic in "${topics[@]}"; do admin topic alter "$topic" --replication-factor "$replicas"; done
+    come_back
+    [ -n "$has_racks" ] || return 0
+    # Balancing leaves the partitions that the commands have placed, even in one rack.
+    eventually 'a rebalance starts' try_admin cluster rebalance --execute
     come_back
 }
 

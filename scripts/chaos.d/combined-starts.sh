@@ -9,7 +9,7 @@ burst_events=640
 # Kills all nodes while only their append journals hold some acknowledged events. A node moves the
 # appends of a few partitions at a time to their segments, so a burst needs many partitions.
 crash_after_burst() {
-    admin topic create burst --partitions 64
+    admin topic create burst --partitions $((64 * ${#founders[@]} / replicas))
     seq "$burst_events" | sed 's/.*/&:&/' | run_admin produce burst --key-separator : >"$work/burst.out" 2>&1 ||
         die "round $round: cannot publish a burst: $(cat "$work/burst.out")"
     crash_all

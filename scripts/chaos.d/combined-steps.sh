@@ -34,6 +34,7 @@ roll_to() {
     local node
     configure_store "$1"
     configure_mirrors "$1"
+    configure_balancing "$1"
     for node in "${nodes[@]}"; do
         bin=$1 restart_node "$node"
         wait_healthy "${deadline_s}s"
@@ -47,8 +48,10 @@ read_feature_level() {
     level=$(sed -n 's/.*"feature_level": *\([0-9]*\).*/\1/p' <<<"$output")
 }
 
+is_level_above() { read_feature_level && [ "$level" -gt "$1" ]; }
+
 upgrade() {
-    local level old_level deadline
+    local level old_level
     read_feature_level
     old_level=$level
     say "  upgrade from $previous_release"
@@ -60,11 +63,10 @@ upgrade() {
     say "  second upgrade, and cluster finalize"
     roll_to "$bin"
     admin cluster finalize
-    deadline=$((SECONDS + deadline_s))
-    until read_feature_level && [ "$level" -gt "$old_level" ]; do
-        [ "$SECONDS" -lt "$deadline" ] || die "the feature level is still $level after 'cluster finalize'"
-        sleep 0.2
-    done
+    eventually "'cluster finalize' raises the feature level" is_level_above "$old_level"
+    eventually 'balancing is reported' try_admin cluster balance -o json
+    [[ $output =~ \"mode\":\ *\"off\" ]] || die "the upgrade has turned balancing on: $output"
+    admin cluster balance on
 }
 
 # --- backups
@@ -113,28 +115,37 @@ restore() {
 
 # --- membership
 
-grow() {
-    local node=$next_node deadline=$((SECONDS + deadline_s))
-    if [ "$count" -ge $((replicas + 2)) ]; then shrink; come_back; fi
+await_ready() {
+    eventually "node $1 is ready" try_admin cluster health --readyz "$(host "$1"):$(($(client_port "$1") + 2))"
+}
+
+# Starts the empty node $1, and waits until it is ready.
+join_node() {
+    local node=$1
     say "  node $node joins"
     next_node=$((node + 1))
     add_machine "$node"
     set_nodes "${nodes[@]}" "$node"
     start_node "$node"
-    until try_admin cluster health --readyz "$(host "$node"):$(($(client_port "$node") + 2))"; do
-        [ "$SECONDS" -lt "$deadline" ] || die "round $round: node $node does not become ready: $output"
-        sleep 0.5
-    done
+    await_ready "$node"
+}
+
+grow() {
+    if [ "$count" -ge $((${#founders[@]} + 2)) ]; then shrink; come_back; fi
+    join_node "$next_node"
     wait_healthy "${deadline_s}s"
-    admin cluster rebalance --execute
+    if [ -n "$has_racks" ]; then await_replicas_on "${nodes[-1]}"; else admin cluster rebalance --execute; fi
     # While the replicas move.
     kill_one
+    [ -z "$has_racks" ] || await_balance
 }
 
 shrink() {
     local node remaining
-    if [ "$count" -le "$replicas" ]; then grow; come_back; fi
+    if [ "$count" -le "${#founders[@]}" ]; then grow; come_back; fi
     pick node
+    # Every rack keeps two nodes, because its last one would not be replaced.
+    while [ -n "$has_racks" ] && [ "$(nodes_in "$(rack_of "$node")" | wc -l)" -le 2 ]; do pick node; done
     say "  node $node is removed"
     mapfile -t remaining < <(others "$node")
     set_nodes "${remaining[@]}"
@@ -216,6 +227,8 @@ fill_disk() {
     local node filler writer
     pick node
     say "  the disk of node $node is full"
+    # Balancing would move the busy replicas away before a write finds the disk full.
+    [ -z "$has_racks" ] || admin cluster balance off
     lead_on "$node" orders clicks tracking
     workload operate expect_full_disk
     filler=$work/node$node/filler
@@ -227,6 +240,7 @@ fill_disk() {
     done &
     writer=$!
     workload expect_problem "$node" disk HighwaterDiskFull
+    [ -z "$has_racks" ] || admin cluster balance on
     workload expect_progress
     kill "$writer"
     wait "$writer" || true

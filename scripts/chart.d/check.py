@@ -190,6 +190,19 @@ def one_node_goes_at_a_time_and_no_data_with_it(chart):
     assert set(chart.nodes["persistentVolumeClaimRetentionPolicy"].values()) == {"Retain"}
 
 
+def pods_spread_over_the_zones_that_are_their_racks(chart: Chart) -> None:
+    (spread,) = chart.pod["topologySpreadConstraints"]
+    assert (spread["topologyKey"], spread["maxSkew"]) == ("topology.kubernetes.io/zone", 1)
+    assert spread["labelSelector"] == chart.nodes["selector"]
+    if not (chart.values["rack"] or "node.rack" in chart.values["config"] or chart.values["extraEnv"]):
+        (rack,) = [it for it in chart.broker["env"] if it["name"] == "HIGHWATER__NODE__RACK"]
+        assert rack["valueFrom"]["fieldRef"]["fieldPath"] == f"metadata.labels['{spread['topologyKey']}']"
+
+
+def the_notes_of_an_upgrade_say_how_to_turn_balancing_on(chart: Chart) -> None:
+    assert "exec highwater-0 -- broker-cli cluster balance on\n" in chart.notes
+
+
 def an_upgrade_waits_for_a_healthy_cluster(chart: Chart) -> None:
     check = chart.values["upgradeCheck"]
     if not check["enabled"]:
@@ -375,6 +388,8 @@ RULES = [
     a_node_that_recovers_is_left_alone,
     a_stopping_node_leaves_the_service_before_it_stops_serving,
     one_node_goes_at_a_time_and_no_data_with_it,
+    pods_spread_over_the_zones_that_are_their_racks,
+    the_notes_of_an_upgrade_say_how_to_turn_balancing_on,
     an_upgrade_waits_for_a_healthy_cluster,
     selectors_find_the_pods,
     ports_of_services_exist,

@@ -1,6 +1,7 @@
 """Managing topics, groups, quotas and the cluster. broker-cli confirms each change."""
 
 from playwright.sync_api import expect
+from test_pages import violations
 from test_shop import create_shop
 from test_support import (
     BrowserTest,
@@ -145,5 +146,24 @@ class Manage(BrowserTest):
         click(page, "Plan a rebalance")
         eventually_shows(page, "A rebalance changes")
         click(page, "Start rebalance")
-        shows(page, "All moves have finished.")
+        shows(page, "The rebalance has started.")
         until("the rebalance", lambda: len(holders()) > 1)
+        shows(page, "No partition is moving")
+
+    def test_balancing_is_switched_and_a_node_is_drained(self):
+        self.addCleanup(cli, "cluster", "balance", "on")
+        self.addCleanup(cli, "cluster", "drain", "2", "--undo")
+        page = self.open("/nodes")
+        click(page, "Turn off")
+        shows(page, "Balancing off")
+        click(page, "Turn on")
+        shows(page, "Balancing on")
+        page.get_by_role("row", name="Node 2").get_by_role("link", name="Drain").click()
+        field(page, "Duration").fill("10 minutes")
+        click(page, "Drain node")
+        shows(page, "Drained until")
+        shows(page, "the maintenance of node 2 ends")
+        self.assertEqual(violations(page), [])
+        click(page, "Undo")
+        shows(page, "The maintenance has ended.")
+        expect(page.locator("main")).not_to_contain_text("Drained until")

@@ -69,6 +69,7 @@ PAGES = [
     "/transactions/billing-1/abort",
     "/clients",
     "/nodes?without=1",
+    "/nodes/1/drain",
     "/rebalance",
     "/mirrors",
     "/quotas",

@@ -68,7 +68,7 @@ class Watch(BrowserTest):
             expect(health).to_contain_text(re.compile("Node 3 .* is unreachable since"))
             expect(health).not_to_contain_text("ledger")
             with stopped(2):
-                expect(health.locator(".bad h1")).to_have_text("The cluster is down")
+                expect(health.locator(".bad h1")).to_have_text("This node reaches no majority of the cluster")
                 topic = self.open("/topics/ledger/partitions")
                 expect(topic.locator(".facts dd").first).to_have_text("unknown")
         expect(health).to_contain_text("The cluster is healthy")

@@ -91,6 +91,10 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
     fn space(&self, _dir: &Path) -> io::Result<Option<DiskSpace>> {
         Ok(None)
     }
+    /// Returns the part of [`DiskSpace::total_bytes`] that is unused, but reserved for root.
+    fn reserved_bytes(&self, _dir: &Path) -> io::Result<u64> {
+        Ok(0)
+    }
     /// Returns whether a journal still refers to `path` or a path below it. Renaming or reusing
     /// such a path must first wait for a sync.
     #[expect(deprecated, reason = "existing implementations override the former name")]

@@ -3,6 +3,8 @@
 
 mod access;
 mod budget;
+mod cluster;
+mod compact;
 mod conditions;
 mod fetch_sessions;
 mod groups;
@@ -13,6 +15,7 @@ mod plain;
 mod process;
 mod queues;
 mod remote_reads;
+mod requests;
 mod schedules;
 mod schemas;
 mod scrape;
@@ -33,6 +36,9 @@ use prometheus_client::registry::Registry;
 
 use access::AccessSeries;
 use budget::BudgetSeries;
+pub use cluster::{ClusterFigures, Leaderless};
+pub use compact::COMPACT_SERIES_MAX;
+use compact::OwnSeries;
 use conditions::ConditionSeries;
 use fetch_sessions::FetchSessionSeries;
 pub use groups::GroupGauges;
@@ -44,6 +50,7 @@ pub use partitions::PartitionFigures;
 pub use plain::{PLAIN_TYPE, plain};
 pub use queues::QueueFigures;
 use queues::QueueSeries;
+use requests::RequestSeries;
 use schedules::ScheduleSeries;
 pub use schedules::{ScheduleCounts, ScheduleFigures};
 use schemas::SchemaSeries;
@@ -65,17 +72,6 @@ fn latency_buckets() -> impl Iterator<Item = f64> {
 
 fn latency_histogram() -> Histogram {
     Histogram::new(latency_buckets())
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct RequestLabels {
-    method: &'static str,
-    code: &'static str,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct MethodLabels {
-    method: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -107,7 +103,19 @@ struct PortLabels {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct PartitionLabels {
     topic: String,
-    partition: u32,
+    /// `None` for all partitions of the topic. It is written as an empty value, which Prometheus
+    /// treats as no label.
+    partition: Option<u32>,
+}
+
+impl PartitionLabels {
+    fn of(topic: &str, partition: u32) -> Self {
+        Self { topic: topic.to_owned(), partition: Some(partition) }
+    }
+
+    fn of_topic(topic: &str) -> Self {
+        Self { topic: topic.to_owned(), partition: None }
+    }
 }
 
 /// The state of a local replica at scrape time.
@@ -182,8 +190,7 @@ pub struct Metrics {
     raft_sent_bytes: Counter,
     raft_messages_dropped: Counter,
     workers: WorkerSeries,
-    requests: Family<RequestLabels, Counter>,
-    request_seconds: Family<MethodLabels, Histogram, fn() -> Histogram>,
+    requests: RequestSeries,
     produce_batches: Counter,
     produce_records: Counter,
     produce_bytes: Counter,
@@ -213,6 +220,9 @@ pub struct Metrics {
     budget: BudgetSeries,
     remote_reads: remote_reads::RemoteReadSeries,
     topics: TopicSeries,
+    cluster: parking_lot::Mutex<Option<ClusterFigures>>,
+    /// Set with `metrics.compact`.
+    compact: Option<parking_lot::Mutex<OwnSeries>>,
 }
 
 impl fmt::Debug for Metrics {
@@ -235,6 +245,16 @@ impl Metrics {
 
     /// Creates the metrics with a custom limit on per-topic and per-group series.
     pub fn with_series_max(series_max: u32) -> Self {
+        Self::create(series_max, false)
+    }
+
+    /// Creates metrics that have no series for single partitions (`metrics.compact`).
+    #[doc(hidden)]
+    pub fn compact(series_max: u32) -> Self {
+        Self::create(series_max, true)
+    }
+
+    fn create(series_max: u32, is_compact: bool) -> Self {
         let mut metrics = Self {
             registry: Registry::with_prefix(PREFIX),
             sync_seconds: latency_histogram(),
@@ -257,8 +277,7 @@ impl Metrics {
             raft_sent_bytes: Counter::default(),
             raft_messages_dropped: Counter::default(),
             workers: WorkerSeries::default(),
-            requests: Family::default(),
-            request_seconds: Family::new_with_constructor(latency_histogram),
+            requests: RequestSeries::new(is_compact),
             produce_batches: Counter::default(),
             produce_records: Counter::default(),
             produce_bytes: Counter::default(),
@@ -288,6 +307,8 @@ impl Metrics {
             budget: BudgetSeries::default(),
             remote_reads: remote_reads::RemoteReadSeries::default(),
             topics: TopicSeries::new(series_max),
+            cluster: parking_lot::Mutex::default(),
+            compact: is_compact.then(parking_lot::Mutex::default),
         };
         metrics.register_log_and_raft();
         metrics.register_requests();
@@ -404,16 +425,7 @@ impl Metrics {
 
     fn register_requests(&mut self) {
         let registry = &mut self.registry;
-        registry.register(
-            "requests",
-            "Completed gRPC calls, by method and status code",
-            self.requests.clone(),
-        );
-        registry.register(
-            "request_seconds",
-            "Time of unary gRPC calls, by method",
-            self.request_seconds.clone(),
-        );
+        self.requests.register(registry);
         registry.register(
             "produce_batches",
             "Record batches acknowledged to publishers",
@@ -564,15 +576,6 @@ impl Metrics {
         self.raft_messages_dropped.inc_by(n);
     }
 
-    /// Counts a finished request. `seconds` is `None` for streams, whose duration is not a measure
-    /// of latency.
-    pub fn request_done(&self, method: &'static str, code: &'static str, seconds: Option<f64>) {
-        self.requests.get_or_create(&RequestLabels { method, code }).inc();
-        if let Some(seconds) = seconds {
-            self.request_seconds.get_or_create(&MethodLabels { method }).observe(seconds);
-        }
-    }
-
     /// Counts a batch that was acknowledged to its publisher.
     pub fn produced(&self, records: u64, bytes: u64) {
         self.produce_batches.inc();
@@ -652,14 +655,18 @@ impl Metrics {
     /// Renders all series, including those in `figures`, in the OpenMetrics 1.0 text format.
     pub fn render(&self, figures: &ScrapeFigures) -> String {
         let mut text = String::new();
-        // Writing to a `String` cannot fail. If an encoder rejects a value, return the partial
-        // output.
-        let mut scraped = scrape_registry(figures);
-        self.topics.register(&mut scraped, &figures.group_lags);
+        let own = self.compact.as_ref().map(parking_lot::Mutex::lock);
+        let mut scraped = scrape_registry(figures, own.as_deref());
+        self.topics.register(&mut scraped, &figures.group_lags, own.as_deref());
         self.transactions.register_figures(&mut scraped, self.topics.series_max);
         self.schedules.register_figures(&mut scraped);
-        self.partitions.lock().register(&mut scraped);
-        self.queues.register_figures(&mut scraped, self.topics.series_max);
+        self.partitions.lock().register(&mut scraped, own.as_deref());
+        self.queues.register_figures(&mut scraped, self.topics.series_max, own.as_deref());
+        if let Some(cluster) = &*self.cluster.lock() {
+            cluster.register(&mut scraped);
+        }
+        // Writing to a `String` cannot fail. If an encoder rejects a value, return the partial
+        // output.
         let outcome = encode_registry(&mut text, &self.registry)
             .and_then(|()| encode_registry(&mut text, &scraped))
             .and_then(|()| encode_registry(&mut text, &process::registry()))
@@ -695,6 +702,12 @@ fn gauge_value(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
+fn count_gauge(count: usize) -> Gauge {
+    let gauge = Gauge::default();
+    gauge.set(gauge_value(count as u64));
+    gauge
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -727,6 +740,11 @@ mod tests {
             open: vec![Default::default()],
             unstable_offsets: vec![("orders".into(), 1)],
         });
+        metrics.set_cluster_figures(Some(ClusterFigures {
+            stalled_nodes: vec![2],
+            leaderless: Some([("orders", 1)].into_iter().collect()),
+            ..Default::default()
+        }));
         let states = vec![Default::default()];
         metrics.set_queue_figures(vec![QueueFigures { states, ..Default::default() }]);
         let lag = GroupLag { seconds: Some(1.5), ..Default::default() };
@@ -776,6 +794,8 @@ mod tests {
             "highwater_follower_lag_entries{topic=\"orders\",partition=\"0\",node=\"2\"} 3",
             "highwater_requests_total{method=\"Produce\",code=\"OK\"} 1",
             "highwater_leaders 1",
+            "highwater_disk_stalled{node=\"2\"} 1",
+            "highwater_partition_leaderless{topic=\"orders\",partition=\"1\"} 1",
             "highwater_partition_in_sync_replicas{topic=\"orders\",partition=\"0\"} 2",
             "highwater_disk_free_bytes 1",
             "highwater_streams{kind=\"produce\"} 0",

@@ -100,6 +100,13 @@ pub(crate) fn sealed_segments_max(demand: FileDemand) -> usize {
     usize::try_from(FileShares::new(limit(), demand).sealed_segments).unwrap_or(usize::MAX)
 }
 
+/// Returns the most replicas that [`check_fit`] accepts beside the rest of `demand`.
+pub(crate) fn replicas_max(demand: FileDemand) -> u64 {
+    // The other shares depend only on what the replicas leave, so each replica takes one file.
+    let without_replicas = FileDemand { replicas: 0, ..demand };
+    limit().saturating_sub(without_replicas.files_needed(CLIENTS_BESIDE_PARTITIONS_MIN))
+}
+
 /// Fails if this many replicas would leave too few descriptors for storage and connections.
 pub(crate) fn check_fit(demand: FileDemand) -> Result<(), BrokerError> {
     check_fit_within(demand, limit())

@@ -25,7 +25,6 @@ use crate::config::{
 };
 use crate::env::{Clock, SystemClock, Tasks, random_seed};
 use crate::kafka::client::KafkaSources;
-use crate::metrics::Metrics;
 use crate::net::{Certificates, ConnectionLimiter, NodeTls, wait_until_set};
 use crate::rpc::{CopyGuard, Dialer, GrpcPeerCalls, GrpcPeerStreams, Preflight, Servers};
 use crate::service::{FaultHook, Provider, Service, ServiceDeps};
@@ -161,7 +160,7 @@ impl Broker {
         let tls = load_certificates(&mut config)?;
         let provider = Provider::open(&config)?;
         let tiering = open_store(&config, options.seed)?;
-        let metrics = Arc::new(Metrics::with_series_max(config.metrics.series_max));
+        let metrics = Arc::new(config.to_metrics());
         let clock = Arc::new(ClusterClock::new(options.clock, Arc::clone(&metrics)));
         let traces = Traces::new(
             config.traces.otlp.as_deref(),
@@ -194,7 +193,7 @@ impl Broker {
         let guard = Arc::new(CopyGuard::new());
         let dialer = Dialer::new(tls.nodes.clone(), tasks.clone()).guarded_by(Arc::clone(&guard));
         let streams = Arc::new(GrpcPeerStreams::new(tasks.clone(), dialer.clone()));
-        let calls = Arc::new(GrpcPeerCalls::new(dialer, Arc::clone(&streams)));
+        let calls = Arc::new(GrpcPeerCalls::new(dialer.clone(), Arc::clone(&streams)));
         let deps = NodeDeps {
             calls: calls.clone(),
             streams: streams.clone(),
@@ -209,6 +208,7 @@ impl Broker {
         log_advertised_addresses(&node_config);
         let extensions = NodeExtensions {
             confirmation: config.to_confirmation_policy(),
+            balance: config.to_balance_policy(),
             finalize_after_ms: config.cluster_finalize_after_ms,
             internal_replication_factor: config.groups.offsets_replication_factor,
             workers: config.node_workers,
@@ -245,6 +245,7 @@ impl Broker {
             limiter,
             tls.clone(),
             guard,
+            dialer,
             closing_receiver.clone(),
         );
         servers.set_serving(false);
@@ -305,6 +306,7 @@ impl Broker {
         self.tasks.spawn(run_until_closed(closing.clone(), mirrors));
         let meter = Arc::clone(service.monitoring()).run_meter(ready.subscribe());
         self.tasks.spawn(run_until_closed(closing.clone(), meter));
+        self.tasks.spawn(run_until_closed(closing.clone(), self.servers.find_routes()));
         let (node, servers) = (self.node.clone(), self.servers.clone());
         self.tasks.spawn(watch_ready(node, servers, ready, closing.clone()));
     }

@@ -9,6 +9,7 @@ mod error;
 mod groups;
 mod internal_tls;
 mod keys;
+mod metrics;
 mod mirrors;
 mod remote;
 mod schedules;
@@ -30,7 +31,7 @@ use highwater_proto::batch::BATCH_BYTES_MAX;
 use highwater_proto::typed::excerpt;
 use litemap::LiteMap;
 
-use crate::cluster::{ConfirmationPolicy, NodeConfig, NodeId, WORKERS_MAX};
+use crate::cluster::{BalancePolicy, ConfirmationPolicy, NodeConfig, NodeId, WORKERS_MAX};
 
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
@@ -357,6 +358,14 @@ pub struct Config {
     pub node_shutdown_delay_ms: u64,
     /// `cluster.finalize_after_ms`: how long a completed upgrade can be rolled back.
     pub cluster_finalize_after_ms: u64,
+    /// `cluster.replace_after_ms`: how long a node is down before its replicas are rebuilt elsewhere.
+    pub cluster_replace_after_ms: u64,
+    /// `cluster.balance_check_ms`: the interval between plans.
+    pub cluster_balance_check_ms: u64,
+    /// `cluster.move_bytes_per_second`: what a node sends, and receives, for new replicas at most.
+    pub cluster_move_bytes_per_second: u64,
+    /// `metrics.compact`: whether the number of series is independent of the number of partitions.
+    pub metrics_compact: bool,
     /// `auth.metadata_age_ms_max`: how long a node that is cut off keeps serving clients.
     pub auth_metadata_age_ms_max: u64,
     /// `traces.headers`: sent with every request to the collector.
@@ -735,6 +744,14 @@ impl Config {
         let has_internal_tls = self.internal_tls.cert_file.is_some();
         let age_max = Duration::from_millis(self.auth_metadata_age_ms_max);
         ConfirmationPolicy { age_max, has_internal_tls }
+    }
+
+    pub(crate) fn to_balance_policy(&self) -> BalancePolicy {
+        BalancePolicy {
+            replace_after: Duration::from_millis(self.cluster_replace_after_ms),
+            check_interval: Duration::from_millis(self.cluster_balance_check_ms),
+            move_bytes_per_s: self.cluster_move_bytes_per_second,
+        }
     }
 }
 

@@ -271,6 +271,9 @@ async fn audit_log_records_changes_and_denials_and_is_read_only() {
     let retention = |ms: &str| [("retention.ms".to_owned(), ms.to_owned())];
     ada.admin().update_topic("orders", retention("60000"), []).await.unwrap();
     ada.admin().update_topic("orders", retention("90000"), []).await.unwrap();
+    ada.admin().set_balance(false).await.unwrap();
+    ada.admin().drain_node(1, Duration::from_secs(60)).await.unwrap();
+    ada.admin().drain_node(1, Duration::ZERO).await.unwrap();
     for _ in 0..3 {
         assert_denied(shop.admin().delete_topic("orders").await, "admin topic orders");
     }
@@ -305,7 +308,13 @@ async fn audit_log_records_changes_and_denials_and_is_read_only() {
     );
     let changes: Vec<&str> =
         records.iter().filter_map(|record| record["change"].as_str()).collect();
-    for change in ["retention.ms default -> 60000", "retention.ms 60000 -> 90000"] {
+    for change in [
+        "retention.ms default -> 60000",
+        "retention.ms 60000 -> 90000",
+        "balancing turned off",
+        "node 1 drained for 1m",
+        "drain of node 1 ended",
+    ] {
         assert!(changes.contains(&change), "{changes:?}");
     }
     let text = format!("{records:?}");

@@ -1,8 +1,36 @@
 //! The arguments of `broker-cli cluster`.
 
-use clap::{ArgGroup, Subcommand};
+use std::fmt;
+use std::time::Duration;
+
+use clap::{ArgGroup, Subcommand, ValueEnum};
+use serde::Serialize;
 
 use super::OutputArgs;
+use crate::output::parse_duration;
+
+/// Whether the cluster balances itself and replaces dead nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum BalanceMode {
+    On,
+    Off,
+}
+
+impl From<bool> for BalanceMode {
+    fn from(is_on: bool) -> Self {
+        if is_on { Self::On } else { Self::Off }
+    }
+}
+
+impl fmt::Display for BalanceMode {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::On => "on",
+            Self::Off => "off",
+        })
+    }
+}
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
@@ -21,14 +49,42 @@ pub(crate) enum Cluster {
         /// with 10.
         #[arg(long, value_name = "NODE")]
         without: Option<u64>,
+        /// Check whether all nodes of this rack can be stopped safely now. If not, lists the
+        /// reasons and exits with 10.
+        #[arg(long, value_name = "RACK", conflicts_with_all = ["without", "readyz"])]
+        without_rack: Option<String>,
         /// Query only this node's HTTP readiness endpoint, for container health checks.
         #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["wait", "without"])]
         readyz: Option<String>,
         #[command(flatten)]
         out: OutputArgs,
     },
-    /// List the nodes.
+    /// List the nodes, with their votes, racks and free space.
     Members {
+        #[command(flatten)]
+        out: OutputArgs,
+    },
+    /// Show what is moving and why, or turn automatic balancing on or off.
+    Balance {
+        /// Whether the cluster spreads replicas and leaders, and replaces dead nodes, by itself.
+        mode: Option<BalanceMode>,
+        #[command(flatten)]
+        out: OutputArgs,
+    },
+    /// Prepare a node for maintenance: it hands over its leaderships, and is not replaced if it
+    /// stops.
+    ///
+    /// Waits up to --timeout until the node leads no partition. If some cannot be handed over,
+    /// lists them and exits with 10.
+    Drain {
+        /// Node ID.
+        node: u64,
+        /// How long the node stays drained, from now; at most 30d.
+        #[arg(long = "for", value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
+        duration: Duration,
+        /// End the drain now.
+        #[arg(long, conflicts_with = "duration")]
+        undo: bool,
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -45,7 +101,8 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         out: OutputArgs,
     },
-    /// Reassign a partition to other nodes. Its data moves in the background.
+    /// Reassign a partition to other nodes. Its data moves in the background, and balancing then
+    /// leaves it there.
     Move {
         /// Topic name.
         topic: String,
@@ -124,9 +181,13 @@ pub(crate) enum Cluster {
     },
     /// Show the moves that would spread replicas and leaders evenly.
     Rebalance {
-        /// Start the moves in the background; 'cluster health' shows their progress.
+        /// Start the moves in the background; 'cluster balance' shows their progress.
         #[arg(long)]
         execute: bool,
+        /// Return the partitions that are moving to their previous nodes. Repairs and node removals
+        /// continue.
+        #[arg(long, conflicts_with = "execute")]
+        cancel: bool,
         #[command(flatten)]
         out: OutputArgs,
     },

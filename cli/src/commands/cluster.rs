@@ -1,18 +1,36 @@
 //! `cluster info`, `members`, `transfer-leader`, `move`, `replace-replica` and `health --readyz`.
 
 use bytes::Bytes;
+use highwater_client::balance::NodeCondition;
+use highwater_client::{Admin, reason};
 use highwater_transport::http1::{Connection, Error};
 use http::{Request, StatusCode, header};
 use tokio::net::TcpStream;
 
 use super::Session;
+use super::drain::format_end;
 use crate::args::OutputArgs;
 use crate::failure::{Exit, Failure};
-use crate::output::{self, or_dash, table};
+use crate::output::{self, human_bytes, or_dash, or_unknown, table};
 use crate::views::{ClusterView, LeaderView, NodeView};
 
 /// The maximum size of a `/readyz` response.
 const READY_RESPONSE_BYTES_MAX: usize = 64 << 10;
+
+const MEMBER_HEADINGS: [&str; 12] = [
+    "node",
+    "address",
+    "internal",
+    "state",
+    "alive",
+    "leads",
+    "replicas",
+    "rack",
+    "version",
+    "votes",
+    "free",
+    "drained until",
+];
 
 pub(crate) async fn info(session: &Session, out: OutputArgs) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
@@ -36,29 +54,50 @@ pub(crate) async fn info(session: &Session, out: OutputArgs) -> Result<(), Failu
 pub(crate) async fn members(session: &Session, out: OutputArgs) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
-    let removed = cluster.removed_nodes.into_iter().map(NodeView::removed);
-    let nodes: Vec<NodeView> = cluster.nodes.into_iter().map(Into::into).chain(removed).collect();
+    let conditions = known_conditions(session, &admin).await;
+    let mut nodes: Vec<NodeView> = cluster.nodes.into_iter().map(Into::into).collect();
+    for node in &mut nodes {
+        let condition = conditions.iter().find(|condition| condition.node_id == node.id);
+        node.condition = condition.map(Into::into).unwrap_or_default();
+    }
+    nodes.extend(cluster.removed_nodes.into_iter().map(NodeView::removed));
     output::show(session.format(out), &nodes, |nodes| {
-        table(
-            &[
-                "node", "address", "internal", "state", "alive", "leads", "replicas", "rack",
-                "version",
-            ],
-            nodes.iter().map(|node| {
-                [
-                    node.id.to_string(),
-                    or_dash(Some(&node.address).filter(|address| !address.is_empty())),
-                    or_dash(Some(&node.internal_address).filter(|address| !address.is_empty())),
-                    node.state.clone(),
-                    if node.alive { "yes" } else { "no" }.to_owned(),
-                    node.leaders.to_string(),
-                    node.replicas.to_string(),
-                    or_dash(Some(&node.rack).filter(|rack| !rack.is_empty())),
-                    or_dash(Some(&node.version).filter(|version| !version.is_empty())),
-                ]
-            }),
-        )
+        table(&MEMBER_HEADINGS, nodes.iter().map(member_row))
     })
+}
+
+/// Returns no conditions if they cannot be read, because any user of any version may list the nodes.
+async fn known_conditions(session: &Session, admin: &Admin) -> Vec<NodeCondition> {
+    let conditions = session.with_timeout("reading votes and free space", admin.node_conditions());
+    conditions.await.unwrap_or_else(|failure| {
+        if !failure.has_reason(reason::UNIMPLEMENTED) {
+            output::notice(&format!("warning: {}", failure.message()));
+        }
+        Vec::new()
+    })
+}
+
+fn member_row(node: &NodeView) -> [String; MEMBER_HEADINGS.len()] {
+    let text = |text: &str| or_dash(Some(text).filter(|text| !text.is_empty()));
+    let yes_or_no = |is_true: bool| if is_true { "yes" } else { "no" };
+    let condition = &node.condition;
+    [
+        node.id.to_string(),
+        text(&node.address),
+        text(&node.internal_address),
+        node.state.clone(),
+        yes_or_no(node.alive).to_owned(),
+        node.leaders.to_string(),
+        node.replicas.to_string(),
+        text(&node.rack),
+        text(&node.version),
+        or_unknown(condition.voter.map(yes_or_no)),
+        match condition.disk_stalled {
+            Some(true) => "stalled".to_owned(),
+            _ => or_unknown(condition.disk_free_bytes.map(human_bytes)),
+        },
+        or_unknown(condition.drained.map(|_| or_dash(condition.drained_until_ms.map(format_end)))),
+    ]
 }
 
 /// Checks one node's HTTP readiness endpoint.
@@ -118,6 +157,7 @@ pub(crate) async fn move_partition(
     let context = format!("moving partition {partition} of '{topic}'");
     session.with_timeout(&context, admin.reassign_partition(topic, partition, to, &[])).await?;
     output::notice("move started; 'topic describe' shows the new replicas once they have the data");
+    output::notice("balancing then leaves the partition there, except to replace a dead node");
     Ok(())
 }
 
@@ -139,4 +179,15 @@ pub(crate) async fn replace_replica(
         .await?;
     output::notice("replacement started; 'cluster health' shows its progress");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn conditions_that_an_old_broker_lacks_are_unknown() {
+        let node = NodeView { condition: Default::default(), ..NodeView::removed(1) };
+        assert_eq!(member_row(&node)[9..], ["?", "?", "?"]);
+    }
 }

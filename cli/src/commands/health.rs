@@ -1,9 +1,10 @@
-//! `cluster health`: prints or waits for the cluster's health, or checks that a node can be
-//! stopped.
+//! `cluster health`: prints or waits for the cluster's health, or checks that a node or a rack
+//! can be stopped.
 //!
 //! The cluster evaluates its own health. The CLI adds one check: that its calls reach each
 //! node. What needs attention in applications does not affect the exit code.
 
+use std::fmt;
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use super::diagnosis::{no_response, reachability_problem};
 use crate::args::OutputArgs;
 use crate::env;
 use crate::failure::{Exit, Failure};
-use crate::output;
+use crate::output::{self, bullets};
 use crate::views::HealthView;
 
 /// The interval between checks with `--wait`.
@@ -48,10 +49,28 @@ struct ReportView {
     attention: Option<Attention>,
 }
 
-/// The output of `cluster health --without`.
+/// What an operator wants to stop.
 #[derive(Debug, Serialize)]
-struct NodeStopView {
-    node: u64,
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Stop {
+    Node(u64),
+    Rack(String),
+}
+
+impl fmt::Display for Stop {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(node) => write!(formatter, "node {node}"),
+            Self::Rack(rack) => write!(formatter, "rack '{}'", escape::line(rack)),
+        }
+    }
+}
+
+/// The output of `cluster health --without` and `--without-rack`.
+#[derive(Debug, Serialize)]
+struct StopView<'a> {
+    #[serde(flatten)]
+    stop: &'a Stop,
     safe: bool,
     problems: Vec<String>,
 }
@@ -84,7 +103,11 @@ impl Attempt {
 /// Prints the cluster's health. With `wait`, first runs [`wait_until_check_passes`].
 pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Result<(), Failure> {
     let (health, attention, has_failed_check) = match wait {
-        true => (wait_for_health(session).await?, risks(session).await, false),
+        true => {
+            let health = wait_for_health(session).await?;
+            let (risks, is_complete) = risks(session, health.healthy).await;
+            (health, risks, !is_complete)
+        }
         false => {
             let admin = session.connect().await?.admin();
             let attention =
@@ -105,17 +128,17 @@ pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Re
         let headline = headline(health, attention.as_ref(), has_failed_check);
         let mut text = format!("{}\n", escape::line(&headline));
         if !health.healthy {
-            text += &lines(&health.problems);
+            text += &bullets(&health.problems);
         }
         if !health.in_progress.is_empty() {
-            text += &format!("in progress\n{}", lines(&health.in_progress));
+            text += &format!("in progress\n{}", bullets(&health.in_progress));
         }
         if !health.notices.is_empty() {
-            text += &format!("notices\n{}", lines(&health.notices));
+            text += &format!("notices\n{}", bullets(&health.notices));
         }
         let findings = attention.as_ref().map(attention_lines).unwrap_or_default();
         if !findings.is_empty() {
-            text += &format!("needs attention\n{}", lines(&findings));
+            text += &format!("needs attention\n{}", bullets(&findings));
         }
         text
     })?;
@@ -136,8 +159,7 @@ fn headline(health: &HealthView, attention: Option<&Attention>, has_failed_check
             count => format!("unhealthy: {count} partitions are down"),
         },
     };
-    let is_incomplete = has_failed_check
-        || attention.is_some_and(|it| it.findings.iter().any(|it| it.kind == "unchecked"));
+    let is_incomplete = has_failed_check || attention.is_some_and(has_unchecked);
     match attention.and_then(|it| it.events_at_risk.as_ref()) {
         Some(why) if health.healthy => format!("{verdict}, but events are at risk: {why}"),
         Some(why) => format!("{verdict}; events are at risk: {why}"),
@@ -148,13 +170,43 @@ fn headline(health: &HealthView, attention: Option<&Attention>, has_failed_check
     }
 }
 
-/// Returns only the findings that put events at risk. A failure must not affect `--wait`.
-async fn risks(session: &Session) -> Option<Attention> {
-    let attention = async { session.connect().await.ok()?.admin().attention().await.ok() };
-    let mut attention = tokio::time::timeout(RISKS_TIMEOUT, attention).await.ok()??;
-    attention.findings.retain(|finding| is_risk(&finding.kind));
-    attention.omitted = 0;
-    Some(attention)
+/// Returns only the findings that put events at risk, and whether everything was checked. A failure
+/// must not affect the exit code of `--wait`.
+async fn risks(session: &Session, is_healthy: bool) -> (Option<Attention>, bool) {
+    let look = async || Ok(session.connect().await?.admin().attention().await?);
+    // The broker's statistics can be older than the recovery that `--wait` has just seen.
+    look_for_risks(look, is_healthy).await
+}
+
+/// Calls `look` within [`RISKS_TIMEOUT`]; with `repeats`, until a report is complete.
+async fn look_for_risks(
+    look: impl AsyncFn() -> Result<Attention, Failure>,
+    repeats: bool,
+) -> (Option<Attention>, bool) {
+    let mut last = None;
+    let is_complete = async {
+        loop {
+            let mut attention = match look().await {
+                Ok(attention) => attention,
+                // An older broker has nothing to check.
+                Err(failure) => return failure.has_reason(reason::UNIMPLEMENTED),
+            };
+            let is_complete = !has_unchecked(&attention);
+            attention.findings.retain(|finding| is_risk(&finding.kind));
+            attention.omitted = 0;
+            last = Some(attention);
+            if is_complete || !repeats {
+                return is_complete;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    let is_complete = tokio::time::timeout(RISKS_TIMEOUT, is_complete).await.unwrap_or(false);
+    (last, is_complete)
+}
+
+fn has_unchecked(attention: &Attention) -> bool {
+    attention.findings.iter().any(|finding| finding.kind == "unchecked")
 }
 
 fn attention_lines(attention: &Attention) -> Vec<String> {
@@ -217,21 +269,22 @@ async fn unreachable_nodes(
     Ok(futures::future::join_all(probes).await.into_iter().flatten().collect())
 }
 
-/// Prints whether a node can be stopped now. With `wait`, first runs [`wait_until_check_passes`].
+/// Prints whether a node or a rack can be stopped now. With `wait`, first runs
+/// [`wait_until_check_passes`].
 pub(crate) async fn check_safe_to_stop(
     session: &Session,
-    node: u64,
+    stop: &Stop,
     wait: bool,
     out: OutputArgs,
 ) -> Result<(), Failure> {
     let last = match wait {
-        true => wait_until_check_passes(session, Some(node)).await?,
-        false => attempt(session, Some(node)).await?,
+        true => wait_until_check_passes(session, Some(stop)).await?,
+        false => attempt(session, Some(stop)).await?,
     };
-    let view = NodeStopView { node, safe: last.passed(), problems: last.problems() };
+    let view = StopView { stop, safe: last.passed(), problems: last.problems() };
     output::show(session.format(out), &view, |view| match view.safe {
-        true => format!("node {node} is safe to stop\n"),
-        false => format!("node {node} is not safe to stop now\n{}", lines(&view.problems)),
+        true => format!("{stop} is safe to stop\n"),
+        false => format!("{stop} is not safe to stop now\n{}", bullets(&view.problems)),
     })?;
     if view.safe { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
 }
@@ -240,13 +293,13 @@ pub(crate) async fn check_safe_to_stop(
 /// the last attempt.
 async fn wait_until_check_passes(
     session: &Session,
-    node_to_stop: Option<u64>,
+    stop: Option<&Stop>,
 ) -> Result<Attempt, Failure> {
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
     let mut stuck_since = None;
     let last = loop {
-        let last = attempt(session, node_to_stop).await;
+        let last = attempt(session, stop).await;
         stuck_since = match &last {
             Ok(last) if last.needs_operator() => stuck_since.or_else(|| Some(env::now())),
             _ => None,
@@ -276,16 +329,21 @@ async fn wait_until_check_passes(
     last
 }
 
-async fn attempt(session: &Session, node_to_stop: Option<u64>) -> Result<Attempt, Failure> {
+async fn attempt(session: &Session, stop: Option<&Stop>) -> Result<Attempt, Failure> {
     let admin = session.connect().await?.admin();
-    let check = match admin.check_health(node_to_stop).await {
+    let checked = match stop {
+        None => admin.check_health(None).await,
+        Some(Stop::Node(node)) => admin.check_health(Some(*node)).await,
+        Some(Stop::Rack(rack)) => admin.check_health_without_rack(rack).await,
+    };
+    let check = match checked {
         // The first release has no `CheckHealth` RPC.
-        Err(error) if error.reason() == reason::UNIMPLEMENTED && node_to_stop.is_none() => {
+        Err(error) if error.reason() == reason::UNIMPLEMENTED && stop.is_none() => {
             session.with_timeout(HEALTH_CONTEXT, legacy_check(&admin)).await?
         }
         checked => session.with_timeout(HEALTH_CONTEXT, std::future::ready(checked)).await?,
     };
-    if !check.is_safe || node_to_stop.is_some() {
+    if !check.is_safe || stop.is_some() {
         return Ok(Attempt { check, unreachable: Vec::new(), summary: None });
     }
     let summary = Some(summary(session, &admin).await?);
@@ -296,6 +354,33 @@ async fn legacy_check(admin: &Admin) -> Result<HealthCheck, highwater_client::Ad
     Ok(admin.health().await?.into())
 }
 
-fn lines(lines: &[String]) -> String {
-    lines.iter().map(|line| format!("- {}\n", escape::line(line))).collect()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn failed_look_for_risks_is_not_reported_as_plainly_healthy() {
+        let (risks, is_complete) = look_for_risks(async || Err(Failure::error("")), true).await;
+        let health = HealthView {
+            healthy: true,
+            problems: Vec::new(),
+            leaderless_partitions: 0,
+            under_replicated_partitions: 0,
+            dead_nodes: Vec::new(),
+            in_progress: Vec::new(),
+            notices: Vec::new(),
+        };
+        let headline = headline(&health, risks.as_ref(), !is_complete);
+        assert_eq!(headline, "healthy, but not everything could be checked");
+    }
+
+    #[test]
+    fn verdict_has_the_key_of_what_would_be_stopped() {
+        let json = |stop: Stop| {
+            serde_json::to_string(&StopView { stop: &stop, safe: true, problems: Vec::new() })
+        };
+        assert_eq!(json(Stop::Node(2)).unwrap(), r#"{"node":2,"safe":true,"problems":[]}"#);
+        let rack = json(Stop::Rack("a".into())).unwrap();
+        assert_eq!(rack, r#"{"rack":"a","safe":true,"problems":[]}"#);
+    }
 }

@@ -1,4 +1,4 @@
-//! `cluster add-node`, `remove-node` and `rebalance`.
+//! `cluster add-node` and `remove-node`.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -6,11 +6,9 @@ use std::time::Duration;
 use indicatif::ProgressBar;
 
 use super::Session;
-use crate::args::OutputArgs;
 use crate::env;
 use crate::failure::{Exit, Failure};
-use crate::output::{self, list, table};
-use crate::views::PlanView;
+use crate::output;
 
 /// The interval between checks with `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -77,41 +75,4 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-pub(crate) async fn rebalance(
-    session: &Session,
-    execute: bool,
-    out: OutputArgs,
-) -> Result<(), Failure> {
-    let admin = session.connect().await?.admin();
-    let plan = session.with_timeout("planning a rebalance", admin.rebalance(execute)).await?;
-    let view = PlanView::from(plan);
-    output::show(session.format(out), &view, |plan| match plan.moves.is_empty() {
-        true => "already balanced, nothing to move\n".to_owned(),
-        false => plan_table(plan),
-    })?;
-    if execute {
-        let (started, planned) = (view.started, view.moves.len());
-        output::notice(&format!(
-            "{started} of {planned} moves started; 'cluster health' shows their progress"
-        ));
-    } else if !view.moves.is_empty() {
-        output::notice("nothing has moved; add --execute to start the moves");
-    }
-    Ok(())
-}
-
-fn plan_table(plan: &PlanView) -> String {
-    table(
-        &["topic", "partition", "from", "to"],
-        plan.moves.iter().map(|planned| {
-            [
-                planned.topic.clone(),
-                planned.partition.to_string(),
-                list(&planned.from),
-                list(&planned.to),
-            ]
-        }),
-    )
 }

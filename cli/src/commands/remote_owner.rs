@@ -22,17 +22,7 @@ struct Outcome {
 
 pub(super) async fn run(session: &Session, args: TakeOverRemote) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    // The broker's error is retriable, so the client would wait for the upgrade.
-    let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
-    let level = cluster.broker.feature_level;
-    if level < OWNERSHIP_LEVEL {
-        let message = format!(
-            "a take-over needs feature level {OWNERSHIP_LEVEL}, and the cluster is at {level}"
-        );
-        return Err(
-            Failure::error(message).hint("upgrade all nodes and run 'broker-cli cluster finalize'")
-        );
-    }
+    session.require_feature_level(&admin, "a take-over", OWNERSHIP_LEVEL).await?;
     // The client limits this call, which can take longer than the session's timeout.
     let planned = admin.plan_remote_take_over().await;
     let plan = planned.map_err(|error| Failure::from(error).context("counting the objects"))?;

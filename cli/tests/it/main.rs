@@ -5,6 +5,7 @@ mod acls;
 mod admin_socket;
 mod apply;
 mod backup;
+mod balance;
 mod bootstrap_addresses;
 #[path = "../../../broker/tests/it/certs.rs"]
 mod certs;

@@ -41,6 +41,12 @@ methods! {
     BackupService.PauseCommits(PauseCommitsRequest) -> PauseCommitsResponse;
     BackupService.ResumeCommits(ResumeCommitsRequest) -> ResumeCommitsResponse;
     BackupVisibilityService.CheckVisibility(CheckVisibilityRequest) -> CheckVisibilityResponse;
+    BalanceService.CancelMoves(CancelMovesRequest) -> CancelMovesResponse;
+    BalanceService.CheckRack(CheckRackRequest) -> CheckHealthResponse;
+    BalanceService.DrainNode(DrainNodeRequest) -> DrainNodeResponse;
+    BalanceService.GetBalance(GetBalanceRequest) -> GetBalanceResponse;
+    BalanceService.ListNodeStates(ListNodeStatesRequest) -> ListNodeStatesResponse;
+    BalanceService.SetBalance(SetBalanceRequest) -> SetBalanceResponse;
     ClientQuotaService.ListClientQuotas(ListClientQuotasRequest) -> ListClientQuotasResponse;
     ClientQuotaService.SetClientQuota(SetClientQuotaRequest) -> SetClientQuotaResponse;
     ClusterService.AddNode(AddNodeRequest) -> AddNodeResponse;

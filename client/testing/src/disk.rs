@@ -67,6 +67,10 @@ impl Disk for NoSyncDisk {
         self.real.space(dir)
     }
 
+    fn reserved_bytes(&self, dir: &Path) -> io::Result<u64> {
+        self.real.reserved_bytes(dir)
+    }
+
     fn sync_dir(&self, _dir: &Path) -> io::Result<()> {
         Ok(())
     }

@@ -1,7 +1,7 @@
 # Number of nodes that bootstrap the cluster: 1, 3 or 5. Never change it: these first pods remain
 # the seeds, whatever `replicas` is set to later.
 founders: 3
-# Number of nodes. To scale up, raise it and run `broker-cli cluster rebalance --execute`. To scale down, run
+# Number of nodes. To scale up, raise it: the new nodes get replicas by themselves. To scale down, run
 # `broker-cli cluster remove-node ID --wait` for the last pod's node, lower it, and delete that pod's
 # PersistentVolumeClaim: a later pod of the same name cannot start from a removed node's data.
 replicas: 3
@@ -25,7 +25,7 @@ storage:
 config: {}
 
 # The rack or zone of all pods. Empty: the zone of each pod's host, which Kubernetes 1.35 and later
-# adds to the pod.
+# adds to the pod. Before that version, the nodes have no racks.
 rack: ""
 
 # Schedules each pod on a different host. For a single host, see values-laptop.yaml.

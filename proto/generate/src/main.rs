@@ -21,21 +21,34 @@ const PACKAGES: [&str; 3] = ["highwater/v1", "highwater/internal/v1", "highwater
 const NON_EXHAUSTIVE_PACKAGE: &str = ".highwater.pubsub.v1";
 
 /// The messages of `highwater.v1` that may gain fields. Those released up to version 0.4.0 cannot.
-const NON_EXHAUSTIVE: [&str; 34] = [
+const NON_EXHAUSTIVE: [&str; 49] = [
+    "CancelMovesRequest",
+    "CancelMovesResponse",
+    "CheckRackRequest",
     "CheckVisibilityRequest",
     "CheckVisibilityResponse",
+    "DrainNodeRequest",
+    "DrainNodeResponse",
     "DryRunChange",
     "DryRunRequest",
     "DryRunResponse",
+    "GetBalanceRequest",
+    "GetBalanceResponse",
     "KeptFilter",
     "KeptOffsets",
     "ListKeptFiltersRequest",
     "ListKeptFiltersResponse",
+    "ListNodeStatesRequest",
+    "ListNodeStatesResponse",
     "ListScrubsRequest",
     "ListScrubsResponse",
     "LossServicePreviewRequest",
     "MirrorFinding",
     "MirrorVerification",
+    "MoveProgress",
+    "MoveReason",
+    "MoveTotal",
+    "NodeCondition",
     "PartitionScrub",
     "PlanRemoteTakeOverRequest",
     "PlanRemoteTakeOverResponse",
@@ -46,6 +59,8 @@ const NON_EXHAUSTIVE: [&str; 34] = [
     "RemoteDamage",
     "RemoteScrubServiceCheckRequest",
     "RemoteScrubServiceCheckResponse",
+    "SetBalanceRequest",
+    "SetBalanceResponse",
     "SetKeptFiltersRequest",
     "SetKeptFiltersResponse",
     "SideEffect",
@@ -127,6 +142,8 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     std::fs::create_dir_all(&out)?;
     let mut builder = tonic_prost_build::configure().bytes(".").btree_map(".").out_dir(&out);
     builder = builder.type_attribute(NON_EXHAUSTIVE_PACKAGE, "#[non_exhaustive]");
+    // Few batches have a status, and all of them are moved on the replication path.
+    builder = builder.boxed(".highwater.internal.v1.PeerBatch.status");
     for name in NON_EXHAUSTIVE {
         builder = builder.type_attribute(format!(".highwater.v1.{name}"), "#[non_exhaustive]");
     }

@@ -348,6 +348,119 @@ pub mod authorization {
         StoredKey(::prost::bytes::Bytes),
     }
 }
+/// A node's condition, which it sends to all others when it changes, and every two seconds.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeStatus {
+    /// The nodes from which it receives nothing, sorted by id.
+    #[prost(message, repeated, tag = "1")]
+    pub silent: ::prost::alloc::vec::Vec<SilentPeer>,
+    /// The nodes that it reaches only through another node, sorted by id.
+    #[prost(uint64, repeated, tag = "2")]
+    pub relayed_node_ids: ::prost::alloc::vec::Vec<u64>,
+    /// The used and free space of its file system together; 0 if unknown.
+    #[prost(uint64, tag = "3")]
+    pub disk_capacity_bytes: u64,
+    /// The free space.
+    #[prost(uint64, tag = "4")]
+    pub disk_free_bytes: u64,
+    /// The most replicas that its limit on open files allows.
+    #[prost(uint64, tag = "5")]
+    pub replicas_max: u64,
+    /// Whether it rejects publishing for lack of space.
+    #[prost(bool, tag = "6")]
+    pub is_disk_full: bool,
+    /// Whether a sync has not returned for a long time.
+    #[prost(bool, tag = "7")]
+    pub is_disk_stalled: bool,
+}
+/// A node from which nothing arrives.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SilentPeer {
+    /// The node.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The time since its last message, or else since the reporting node started.
+    #[prost(uint64, tag = "2")]
+    pub silent_ms: u64,
+    /// Whether no message has arrived since the reporting node started.
+    #[prost(bool, tag = "3")]
+    pub is_since_start: bool,
+}
+/// The size and traffic of one replica.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicaLoad {
+    /// Its Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+    /// Its size on disk.
+    #[prost(uint64, tag = "2")]
+    pub size_bytes: u64,
+    /// How fast its high watermark has recently advanced.
+    #[prost(uint64, tag = "3")]
+    pub events_per_s: u64,
+}
+/// Why a partition is being reassigned.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveCause {
+    /// The reason.
+    #[prost(enumeration = "super::super::v1::MoveReason", tag = "1")]
+    pub reason: i32,
+    /// Whether the controller started it to balance the cluster. Nobody waits for such a move.
+    #[prost(bool, tag = "2")]
+    pub is_background: bool,
+}
+/// The voters of the metadata group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MetadataVoterSet {
+    /// Their nodes, sorted by id.
+    #[prost(uint64, repeated, tag = "1")]
+    pub node_ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// Starts or ends a node's maintenance.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetMaintenance {
+    /// The node.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// How long it lasts from the command's time; 0 ends it.
+    #[prost(uint64, tag = "2")]
+    pub duration_ms: u64,
+}
+/// The stored state of balancing.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BalanceImage {
+    /// Whether the cluster balances itself and replaces dead nodes.
+    #[prost(bool, tag = "1")]
+    pub is_on: bool,
+    /// The chosen voters of the metadata group. If there are none, the oldest nodes vote.
+    #[prost(uint64, repeated, tag = "2")]
+    pub voter_node_ids: ::prost::alloc::vec::Vec<u64>,
+    /// When each node's maintenance ends, in milliseconds since the Unix epoch.
+    #[prost(btree_map = "uint64, int64", tag = "3")]
+    pub maintenance_until_ms: ::prost::alloc::collections::BTreeMap<u64, i64>,
+    /// The Raft groups of the partitions that users have placed, sorted.
+    #[prost(uint64, repeated, tag = "4")]
+    pub pinned_group_ids: ::prost::alloc::vec::Vec<u64>,
+    /// The causes of the reassignments in progress, by Raft group.
+    #[prost(btree_map = "uint64, message", tag = "5")]
+    pub causes: ::prost::alloc::collections::BTreeMap<u64, MoveCause>,
+    /// Sorted by Raft group and node.
+    #[prost(message, repeated, tag = "6")]
+    pub departures: ::prost::alloc::vec::Vec<Departure>,
+}
+/// A replica that balancing has recently moved off a node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Departure {
+    /// Its Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+    /// The node.
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    /// When it left, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub at_ms: i64,
+}
 /// A mirror. Its source's address and credentials are in the nodes' configuration.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MirrorImage {
@@ -5052,7 +5165,7 @@ pub struct MetadataCommand {
     /// The command type.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94, 95"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -5163,6 +5276,18 @@ pub mod metadata_command {
         /// Records a claim to the objects in the store. Feature level 8.
         #[prost(message, tag = "95")]
         ChangeRemoteOwnership(super::ChangeRemoteOwnership),
+        /// Turns automatic balancing on or off. Feature level 8.
+        #[prost(bool, tag = "96")]
+        SetBalancing(bool),
+        /// Chooses the voters of the metadata group. Feature level 8.
+        #[prost(message, tag = "97")]
+        SetVoters(super::MetadataVoterSet),
+        /// Starts or ends a node's maintenance. Feature level 8.
+        #[prost(message, tag = "98")]
+        SetMaintenance(super::SetMaintenance),
+        /// Reassigns several partitions. Feature level 8.
+        #[prost(message, tag = "99")]
+        ReassignPartitions(super::ReassignPartitions),
     }
 }
 /// Identifies a command across retries.
@@ -5392,6 +5517,9 @@ pub struct PartitionPlacement {
     /// Node ids.
     #[prost(uint64, repeated, tag = "1")]
     pub nodes: ::prost::alloc::vec::Vec<u64>,
+    /// Whether a user chose them. Ignored below feature level 8.
+    #[prost(bool, tag = "2")]
+    pub is_pinned: bool,
 }
 /// Changes a topic's configuration.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5487,6 +5615,16 @@ pub struct ReassignPartition {
     /// of `node_ids`; 0 leaves it unchanged.
     #[prost(uint32, tag = "5")]
     pub desired_replicas: u32,
+    /// Ignored below feature level 8.
+    #[prost(message, optional, tag = "6")]
+    pub cause: ::core::option::Option<MoveCause>,
+}
+/// Applies each reassignment that is still valid, and skips the others.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReassignPartitions {
+    /// The reassignments.
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<ReassignPartition>,
 }
 /// Completes a reassignment after the partition's leader has seen the membership reach the target.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5618,6 +5756,9 @@ pub struct MetadataImage {
     /// Absent below feature level 7.
     #[prost(message, optional, tag = "92")]
     pub tiering: ::core::option::Option<TieringImage>,
+    /// Absent below feature level 8.
+    #[prost(message, optional, tag = "93")]
+    pub balance: ::core::option::Option<BalanceImage>,
 }
 /// A registered service instance.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5852,6 +5993,9 @@ pub struct GetMembersRequest {
     /// decisions that cannot be undone.
     #[prost(bool, tag = "2")]
     pub wants_proof: bool,
+    /// Requests `loads` instead of members: of these Raft groups, or of all if there are none.
+    #[prost(bool, tag = "3")]
+    pub wants_loads: bool,
 }
 /// The members of Raft groups.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5872,6 +6016,12 @@ pub struct GetMembersResponse {
     /// The node should not be given leadership: it is not ready, or its disk is nearly full.
     #[prost(bool, tag = "5")]
     pub declines_leadership: bool,
+    /// The node's replicas, if they were requested. Nodes before feature level 8 send none.
+    #[prost(message, repeated, tag = "6")]
+    pub loads: ::prost::alloc::vec::Vec<ReplicaLoad>,
+    /// The node's current status. Sent with `loads`, and if the request names no Raft group.
+    #[prost(message, optional, tag = "7")]
+    pub status: ::core::option::Option<NodeStatus>,
 }
 /// The members of a Raft group.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10339,6 +10489,9 @@ pub struct PeerBatch {
     /// The cluster time, sent with `clock_ms`; 0 if the sender does not trust it.
     #[prost(int64, tag = "11")]
     pub cluster_time_ms: i64,
+    /// The sender's condition. Nodes before feature level 8 send none.
+    #[prost(message, optional, boxed, tag = "12")]
+    pub status: ::core::option::Option<::prost::alloc::boxed::Box<NodeStatus>>,
 }
 /// A message of the quiescence protocol, by which an idle Raft group stops ticking and sending
 /// heartbeats.
@@ -10870,6 +11023,334 @@ pub mod raft_transport_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.internal.v1.RaftTransportService";
     impl<T> tonic::server::NamedService for RaftTransportServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// One message from the caller.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TunnelRequest {
+    /// The member to connect to. Set only in the first message, which has no data.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Bytes for the member.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+}
+/// One message to the caller.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TunnelResponse {
+    /// Bytes from the member.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+}
+/// Generated client implementations.
+pub mod relay_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Connects members whose direct link is broken. Nodes before feature level 8 do not serve it.
+    #[derive(Debug, Clone)]
+    pub struct RelayServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RelayServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RelayServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RelayServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RelayServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Opens a TCP connection to a member's internal address, and copies bytes in both directions.
+        /// The response headers are sent once that connection is established.
+        pub async fn tunnel(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::TunnelRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::TunnelResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.RelayService/Tunnel",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.internal.v1.RelayService", "Tunnel"));
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod relay_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RelayServiceServer.
+    #[async_trait]
+    pub trait RelayService: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Tunnel method.
+        type TunnelStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::TunnelResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Opens a TCP connection to a member's internal address, and copies bytes in both directions.
+        /// The response headers are sent once that connection is established.
+        async fn tunnel(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::TunnelRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::TunnelStream>, tonic::Status>;
+    }
+    /// Connects members whose direct link is broken. Nodes before feature level 8 do not serve it.
+    #[derive(Debug)]
+    pub struct RelayServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RelayServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RelayServiceServer<T>
+    where
+        T: RelayService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.internal.v1.RelayService/Tunnel" => {
+                    #[allow(non_camel_case_types)]
+                    struct TunnelSvc<T: RelayService>(pub Arc<T>);
+                    impl<
+                        T: RelayService,
+                    > tonic::server::StreamingService<super::TunnelRequest>
+                    for TunnelSvc<T> {
+                        type Response = super::TunnelResponse;
+                        type ResponseStream = T::TunnelStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::TunnelRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RelayService>::tunnel(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TunnelSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RelayServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.internal.v1.RelayService";
+    impl<T> tonic::server::NamedService for RelayServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -1412,6 +1412,2626 @@ pub mod access_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// One header of a record. Keys may repeat; order is kept.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Header {
+    /// The header's name.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The header's value; absent is different from empty.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// An event to publish.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Record {
+    /// Selects the partition and, in compacted topics, identifies the record. If absent, any partition
+    /// may be used.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The event itself. Absent is a tombstone in compacted topics.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Metadata attached to the record.
+    #[prost(message, repeated, tag = "3")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// Create time in milliseconds since the Unix epoch; if absent, the broker's current time.
+    #[prost(int64, optional, tag = "4")]
+    pub timestamp_ms: ::core::option::Option<i64>,
+}
+/// An event returned to a consumer.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchedRecord {
+    /// Position in its partition.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// Create time in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "2")]
+    pub timestamp_ms: i64,
+    /// The key, if it has one.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The value; absent is a tombstone.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Metadata attached to the record.
+    #[prost(message, repeated, tag = "5")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+}
+/// A position in a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Position {
+    /// How the position is specified.
+    #[prost(oneof = "position::At", tags = "1, 2, 3, 4")]
+    pub at: ::core::option::Option<position::At>,
+}
+/// Nested message and enum types in `Position`.
+pub mod position {
+    /// Marks the start of the partition.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Start {}
+    /// Marks the end of the partition.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct End {}
+    /// How the position is specified.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum At {
+        /// The record with this offset, or the first one after it.
+        #[prost(int64, tag = "1")]
+        Offset(i64),
+        /// The first record whose timestamp is at or after this many milliseconds since the Unix epoch.
+        #[prost(int64, tag = "2")]
+        TimestampMs(i64),
+        /// The first retained record.
+        #[prost(message, tag = "3")]
+        Start(Start),
+        /// After the last readable record, so that only later commits are read. This is at or after
+        /// every record that was acknowledged as durable before the request.
+        #[prost(message, tag = "4")]
+        End(End),
+    }
+}
+/// Identifies a client at the start of a stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientInfo {
+    /// Free text that appears in logs and metrics, for example the application's name.
+    #[prost(string, tag = "1")]
+    pub client_id: ::prost::alloc::string::String,
+    /// Name and version of the client library, for example "highwater-client/0.1.0".
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+    /// The highest feature level that the client supports, starting at 1.
+    #[prost(uint32, tag = "3")]
+    pub feature_level: u32,
+}
+/// Identifies a broker at the start of a stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerInfo {
+    /// The cluster's id (a UUID); empty until the cluster is bootstrapped.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The id of the responding node.
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    /// Version of the broker, for example "0.1.0".
+    #[prost(string, tag = "3")]
+    pub version: ::prost::alloc::string::String,
+    /// The cluster's feature level: the highest that all its nodes support.
+    #[prost(uint32, tag = "4")]
+    pub feature_level: u32,
+}
+/// The failure of one item on a stream that stays open. It carries the same information as the
+/// google.rpc.Status and google.rpc.ErrorInfo of a failed unary call.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ErrorDetail {
+    /// The gRPC status code.
+    #[prost(int32, tag = "1")]
+    pub code: i32,
+    /// Machine-readable reason in UPPER_SNAKE_CASE; clients branch on this, never on the message.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    /// A human-readable description of the error and how to fix it.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Details specific to the reason, for example "leader_node_id" and "leader_address" for
+    /// NOT_LEADER.
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub metadata: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Whether retrying the same request may succeed.
+    #[prost(bool, tag = "5")]
+    pub retriable: bool,
+    /// Whether the event may have been written despite the error.
+    #[prost(bool, tag = "6")]
+    pub may_have_been_written: bool,
+}
+/// The durability that an event must reach before it is acknowledged. Only ACKS_QUORUM_FSYNC
+/// guarantees that an acknowledged event is never lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Acks {
+    /// The default: the same as ACKS_QUORUM_FSYNC.
+    Unspecified = 0,
+    /// A majority of the replicas has fsynced it, so it is below the high watermark.
+    QuorumFsync = 1,
+    /// A majority of the replicas has appended it, possibly without fsync. While more than 32 MiB of
+    /// the partition is uncommitted, this level and ACKS_LEADER behave like ACKS_QUORUM_FSYNC, which
+    /// limits producers to the speed of the disks.
+    Quorum = 2,
+    /// The leader has appended it; its offset is provisional.
+    Leader = 3,
+}
+impl Acks {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ACKS_UNSPECIFIED",
+            Self::QuorumFsync => "ACKS_QUORUM_FSYNC",
+            Self::Quorum => "ACKS_QUORUM",
+            Self::Leader => "ACKS_LEADER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ACKS_UNSPECIFIED" => Some(Self::Unspecified),
+            "ACKS_QUORUM_FSYNC" => Some(Self::QuorumFsync),
+            "ACKS_QUORUM" => Some(Self::Quorum),
+            "ACKS_LEADER" => Some(Self::Leader),
+            _ => None,
+        }
+    }
+}
+/// Codec of a record batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Compression {
+    /// The default: the same as COMPRESSION_NONE.
+    Unspecified = 0,
+    /// Not compressed.
+    None = 1,
+    /// gzip.
+    Gzip = 2,
+    /// snappy, in the framing of Kafka's Java client.
+    Snappy = 3,
+    /// lz4 frame.
+    Lz4 = 4,
+    /// zstd.
+    Zstd = 5,
+}
+impl Compression {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "COMPRESSION_UNSPECIFIED",
+            Self::None => "COMPRESSION_NONE",
+            Self::Gzip => "COMPRESSION_GZIP",
+            Self::Snappy => "COMPRESSION_SNAPPY",
+            Self::Lz4 => "COMPRESSION_LZ4",
+            Self::Zstd => "COMPRESSION_ZSTD",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "COMPRESSION_UNSPECIFIED" => Some(Self::Unspecified),
+            "COMPRESSION_NONE" => Some(Self::None),
+            "COMPRESSION_GZIP" => Some(Self::Gzip),
+            "COMPRESSION_SNAPPY" => Some(Self::Snappy),
+            "COMPRESSION_LZ4" => Some(Self::Lz4),
+            "COMPRESSION_ZSTD" => Some(Self::Zstd),
+            _ => None,
+        }
+    }
+}
+/// Requests a description of the cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetClusterRequest {
+    /// Identifies the client; optional.
+    #[prost(message, optional, tag = "1")]
+    pub client: ::core::option::Option<ClientInfo>,
+}
+/// A description of the cluster.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetClusterResponse {
+    /// The responding broker, with the cluster id, version and feature level.
+    #[prost(message, optional, tag = "1")]
+    pub broker: ::core::option::Option<BrokerInfo>,
+    /// Node id of the metadata group's leader; 0 while there is none.
+    #[prost(uint64, tag = "2")]
+    pub metadata_leader: u64,
+    /// All nodes, sorted by id.
+    #[prost(message, repeated, tag = "3")]
+    pub nodes: ::prost::alloc::vec::Vec<Node>,
+    /// Number of topics.
+    #[prost(uint32, tag = "4")]
+    pub topics: u32,
+    /// Number of partitions.
+    #[prost(uint32, tag = "5")]
+    pub partitions: u32,
+    /// Ids of removed nodes.
+    #[prost(uint64, repeated, tag = "6")]
+    pub removed_nodes: ::prost::alloc::vec::Vec<u64>,
+}
+/// A node of the cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Node {
+    /// The node's id.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The address that it advertises for the caller's listener.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    /// Its address for traffic between nodes.
+    #[prost(string, tag = "3")]
+    pub internal_address: ::prost::alloc::string::String,
+    /// Whether the responding node has received a message from it within the election timeout.
+    #[prost(bool, tag = "4")]
+    pub alive: bool,
+    /// Number of partitions it leads.
+    #[prost(uint32, tag = "5")]
+    pub leaders: u32,
+    /// Number of replicas it holds.
+    #[prost(uint32, tag = "6")]
+    pub replicas: u32,
+    /// Its version; empty if not known.
+    #[prost(string, tag = "7")]
+    pub version: ::prost::alloc::string::String,
+    /// Its membership state.
+    #[prost(enumeration = "NodeState", tag = "8")]
+    pub state: i32,
+    /// Its rack; empty if not configured.
+    #[prost(string, tag = "9")]
+    pub rack: ::prost::alloc::string::String,
+}
+/// Requests the cluster's health.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetHealthRequest {}
+/// The cluster's health.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetHealthResponse {
+    /// True if every node is alive and every partition has a leader and all its replicas in sync.
+    #[prost(bool, tag = "1")]
+    pub healthy: bool,
+    /// Human-readable descriptions of the problems; empty when healthy.
+    #[prost(string, repeated, tag = "2")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Number of partitions without a leader.
+    #[prost(uint32, tag = "3")]
+    pub leaderless_partitions: u32,
+    /// Number of partitions with a lagging or unavailable replica.
+    #[prost(uint32, tag = "4")]
+    pub under_replicated_partitions: u32,
+    /// Ids of nodes that are not alive.
+    #[prost(uint64, repeated, tag = "5")]
+    pub dead_nodes: ::prost::alloc::vec::Vec<u64>,
+    /// Human-readable descriptions of changes in progress, such as partition moves and node removals.
+    /// These are not problems.
+    #[prost(string, repeated, tag = "6")]
+    pub in_progress: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Requests routing metadata.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetMetadataRequest {
+    /// Identifies the client.
+    #[prost(message, optional, tag = "1")]
+    pub client: ::core::option::Option<ClientInfo>,
+    /// Topic names; empty means all.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Routing metadata.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetMetadataResponse {
+    /// The responding broker.
+    #[prost(message, optional, tag = "1")]
+    pub broker: ::core::option::Option<BrokerInfo>,
+    /// All nodes, sorted by id.
+    #[prost(message, repeated, tag = "2")]
+    pub nodes: ::prost::alloc::vec::Vec<Node>,
+    /// The requested topics that exist.
+    #[prost(message, repeated, tag = "3")]
+    pub topics: ::prost::alloc::vec::Vec<TopicMetadata>,
+    /// Increases with every metadata change that this node observes. Not comparable between nodes.
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+}
+/// Routing metadata for a topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicMetadata {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topic's id.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Its partitions, in order.
+    #[prost(message, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionMetadata>,
+    /// Maximum record size in bytes (`max.message.bytes`).
+    #[prost(uint32, tag = "4")]
+    pub record_bytes_max: u32,
+}
+/// Routing metadata for a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionMetadata {
+    /// The partition number.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Node id of the leader; 0 while there is none.
+    #[prost(uint64, tag = "2")]
+    pub leader: u64,
+    /// The leader epoch that `leader` refers to. Prefer the information with the higher epoch.
+    #[prost(uint64, tag = "3")]
+    pub leader_epoch: u64,
+}
+/// Subscribes to routing metadata.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchMetadataRequest {
+    /// Identifies the client.
+    #[prost(message, optional, tag = "1")]
+    pub client: ::core::option::Option<ClientInfo>,
+    /// Topic names; empty means all.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// An update of the routing metadata.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchMetadataResponse {
+    /// The complete metadata, not a delta.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<GetMetadataResponse>,
+}
+/// Requests a leadership transfer.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransferLeadershipRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Node id of the replica that should lead; 0 means the most caught-up one.
+    #[prost(uint64, tag = "3")]
+    pub to_node_id: u64,
+}
+/// The result of a leadership transfer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransferLeadershipResponse {
+    /// Node id of the leader.
+    #[prost(uint64, tag = "1")]
+    pub leader: u64,
+}
+/// Requests a reassignment of a partition's replicas.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReassignPartitionRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Ids of the nodes that should hold a replica, preferred leader first; empty keeps the current
+    /// nodes.
+    #[prost(uint64, repeated, tag = "3")]
+    pub node_ids: ::prost::alloc::vec::Vec<u64>,
+    /// The subset of those nodes whose replica has lost its data. Each gets a new replica, and the old
+    /// one's remaining files are set aside.
+    #[prost(uint64, repeated, tag = "4")]
+    pub replace_node_ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// The reassignment is committed and continues in the background.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReassignPartitionResponse {}
+/// Cancels a node's removal, or allows it to rejoin with an empty data directory.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddNodeRequest {
+    /// The node's id.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+}
+/// The change is committed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddNodeResponse {
+    /// The node's id.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+}
+/// Requests the removal of a node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveNodeRequest {
+    /// The node's id.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+}
+/// The removal is committed and continues in the background.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveNodeResponse {}
+/// Requests a rebalance plan.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebalanceRequest {
+    /// Start the moves instead of only returning them.
+    #[prost(bool, tag = "1")]
+    pub execute: bool,
+}
+/// A rebalance plan.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebalanceResponse {
+    /// The planned moves; empty if the cluster is balanced.
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<PlannedMove>,
+    /// The number of moves started. With `execute` this is all of them, unless the plan is very large
+    /// or a partition was reassigned concurrently.
+    #[prost(uint32, tag = "2")]
+    pub started: u32,
+}
+/// A planned reassignment of one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlannedMove {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Ids of its current nodes, preferred leader first.
+    #[prost(uint64, repeated, tag = "3")]
+    pub from_node_ids: ::prost::alloc::vec::Vec<u64>,
+    /// Ids of its planned nodes. If only the order differs, only the preferred leader changes.
+    #[prost(uint64, repeated, tag = "4")]
+    pub to_node_ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// Requests a safety check before a maintenance step.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckHealthRequest {
+    /// Id of the node to be stopped; 0 checks the whole cluster.
+    #[prost(uint64, tag = "1")]
+    pub without_node_id: u64,
+}
+/// The result of a safety check.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckHealthResponse {
+    /// Whether it is safe to proceed.
+    #[prost(bool, tag = "1")]
+    pub is_safe: bool,
+    /// The reasons why it is not safe.
+    #[prost(message, repeated, tag = "2")]
+    pub problems: ::prost::alloc::vec::Vec<HealthProblem>,
+    /// Human-readable descriptions of changes in progress. The whole-cluster check passes only if
+    /// there are none.
+    #[prost(string, repeated, tag = "3")]
+    pub in_progress: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Information for the operator that does not affect `is_safe`.
+    #[prost(string, repeated, tag = "4")]
+    pub notices: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A problem found by a health check.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthProblem {
+    /// A human-readable description, with a suggested fix.
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    /// Whether the problem persists until an operator intervenes.
+    #[prost(bool, tag = "2")]
+    pub needs_operator: bool,
+}
+/// Lists the surviving copies of a Raft group that has lost its quorum, or recovers it from one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverRequest {
+    /// The topic's name; empty for the cluster's metadata.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Id of the node to recover from; 0 only lists the copies.
+    #[prost(uint64, tag = "3")]
+    pub from_node_id: u64,
+}
+/// The copies that existed before any recovery.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoverResponse {
+    /// The copies on reachable nodes, most complete first.
+    #[prost(message, repeated, tag = "1")]
+    pub copies: ::prost::alloc::vec::Vec<ReplicaCopy>,
+    /// Ids of unreachable nodes that held a copy. They may have more data.
+    #[prost(uint64, repeated, tag = "2")]
+    pub silent_node_ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// One node's copy of a Raft group's log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicaCopy {
+    /// The node's id.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The leader epoch of the last entry. Of two copies, the one with the higher epoch is more
+    /// recent.
+    #[prost(uint64, tag = "2")]
+    pub leader_epoch: u64,
+    /// Index of the last entry.
+    #[prost(uint64, tag = "3")]
+    pub last_index: u64,
+    /// The log end offset; 0 for the metadata.
+    #[prost(int64, tag = "4")]
+    pub end_offset: i64,
+    /// Whether the copy was set aside when its replica was replaced.
+    #[prost(bool, tag = "5")]
+    pub is_set_aside: bool,
+    /// Why the copy is unusable; empty if it is usable.
+    #[prost(string, tag = "6")]
+    pub damage: ::prost::alloc::string::String,
+}
+/// A node's membership state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum NodeState {
+    /// Not set.
+    Unspecified = 0,
+    /// A regular member.
+    Active = 1,
+    /// Being removed: its replicas are moving to other nodes.
+    Draining = 2,
+}
+impl NodeState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "NODE_STATE_UNSPECIFIED",
+            Self::Active => "NODE_STATE_ACTIVE",
+            Self::Draining => "NODE_STATE_DRAINING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NODE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "NODE_STATE_ACTIVE" => Some(Self::Active),
+            "NODE_STATE_DRAINING" => Some(Self::Draining),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod cluster_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Describes and administers the cluster. Any node accepts every call.
+    #[derive(Debug, Clone)]
+    pub struct ClusterServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ClusterServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ClusterServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ClusterServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ClusterServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Describes the cluster and its nodes.
+        pub async fn get_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/GetCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetCluster"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the cluster's health and any problems.
+        pub async fn get_health(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetHealthResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/GetHealth",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetHealth"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the node addresses and partition leaders that a client needs for routing.
+        pub async fn get_metadata(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetMetadataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetMetadataResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/GetMetadata",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetMetadata"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Streams the routing metadata: the current state immediately, and again after every change.
+        pub async fn watch_metadata(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchMetadataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchMetadataResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/WatchMetadata",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "WatchMetadata"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Transfers the leadership of a partition to another replica.
+        pub async fn transfer_leadership(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransferLeadershipResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/TransferLeadership",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.ClusterService", "TransferLeadership"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Moves a partition to other nodes, or replaces a replica that has lost its data. Returns once
+        /// the reassignment is committed; GetHealth reports its progress.
+        pub async fn reassign_partition(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReassignPartitionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReassignPartitionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/ReassignPartition",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.ClusterService", "ReassignPartition"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Cancels the removal of a draining node. For any other node, allows it to rejoin once with an
+        /// empty data directory, after which its replicas are rebuilt. A new node joins automatically and
+        /// does not need this call.
+        pub async fn add_node(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddNodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddNodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/AddNode",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "AddNode"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a live or dead node after moving its replicas to other nodes. Its id is never reused.
+        /// Returns once the removal is committed; GetCluster and GetHealth report its progress.
+        pub async fn remove_node(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveNodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/RemoveNode",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "RemoveNode"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Plans the moves that would spread replicas and preferred leaders evenly, and optionally starts
+        /// them.
+        pub async fn rebalance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RebalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RebalanceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/Rebalance",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "Rebalance"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks that the cluster is healthy with no change in progress, or that one node can be stopped
+        /// safely now.
+        pub async fn check_health(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckHealthResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/CheckHealth",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "CheckHealth"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Recovers a partition, or the cluster's metadata, from one surviving copy after a majority of
+        /// its replicas is lost. Data that only the lost replicas had is discarded.
+        pub async fn recover(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecoverRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecoverResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/Recover",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "Recover"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod cluster_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ClusterServiceServer.
+    #[async_trait]
+    pub trait ClusterService: std::marker::Send + std::marker::Sync + 'static {
+        /// Describes the cluster and its nodes.
+        async fn get_cluster(
+            &self,
+            request: tonic::Request<super::GetClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetClusterResponse>,
+            tonic::Status,
+        >;
+        /// Returns the cluster's health and any problems.
+        async fn get_health(
+            &self,
+            request: tonic::Request<super::GetHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetHealthResponse>,
+            tonic::Status,
+        >;
+        /// Returns the node addresses and partition leaders that a client needs for routing.
+        async fn get_metadata(
+            &self,
+            request: tonic::Request<super::GetMetadataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetMetadataResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the WatchMetadata method.
+        type WatchMetadataStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WatchMetadataResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams the routing metadata: the current state immediately, and again after every change.
+        async fn watch_metadata(
+            &self,
+            request: tonic::Request<super::WatchMetadataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchMetadataStream>,
+            tonic::Status,
+        >;
+        /// Transfers the leadership of a partition to another replica.
+        async fn transfer_leadership(
+            &self,
+            request: tonic::Request<super::TransferLeadershipRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransferLeadershipResponse>,
+            tonic::Status,
+        >;
+        /// Moves a partition to other nodes, or replaces a replica that has lost its data. Returns once
+        /// the reassignment is committed; GetHealth reports its progress.
+        async fn reassign_partition(
+            &self,
+            request: tonic::Request<super::ReassignPartitionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReassignPartitionResponse>,
+            tonic::Status,
+        >;
+        /// Cancels the removal of a draining node. For any other node, allows it to rejoin once with an
+        /// empty data directory, after which its replicas are rebuilt. A new node joins automatically and
+        /// does not need this call.
+        async fn add_node(
+            &self,
+            request: tonic::Request<super::AddNodeRequest>,
+        ) -> std::result::Result<tonic::Response<super::AddNodeResponse>, tonic::Status>;
+        /// Removes a live or dead node after moving its replicas to other nodes. Its id is never reused.
+        /// Returns once the removal is committed; GetCluster and GetHealth report its progress.
+        async fn remove_node(
+            &self,
+            request: tonic::Request<super::RemoveNodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveNodeResponse>,
+            tonic::Status,
+        >;
+        /// Plans the moves that would spread replicas and preferred leaders evenly, and optionally starts
+        /// them.
+        async fn rebalance(
+            &self,
+            request: tonic::Request<super::RebalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RebalanceResponse>,
+            tonic::Status,
+        >;
+        /// Checks that the cluster is healthy with no change in progress, or that one node can be stopped
+        /// safely now.
+        async fn check_health(
+            &self,
+            request: tonic::Request<super::CheckHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckHealthResponse>,
+            tonic::Status,
+        >;
+        /// Recovers a partition, or the cluster's metadata, from one surviving copy after a majority of
+        /// its replicas is lost. Data that only the lost replicas had is discarded.
+        async fn recover(
+            &self,
+            request: tonic::Request<super::RecoverRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecoverResponse>, tonic::Status>;
+    }
+    /// Describes and administers the cluster. Any node accepts every call.
+    #[derive(Debug)]
+    pub struct ClusterServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ClusterServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ClusterServiceServer<T>
+    where
+        T: ClusterService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.ClusterService/GetCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetClusterSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::GetClusterRequest>
+                    for GetClusterSvc<T> {
+                        type Response = super::GetClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::get_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetClusterSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/GetHealth" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetHealthSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::GetHealthRequest>
+                    for GetHealthSvc<T> {
+                        type Response = super::GetHealthResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetHealthRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::get_health(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetHealthSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/GetMetadata" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetMetadataSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::GetMetadataRequest>
+                    for GetMetadataSvc<T> {
+                        type Response = super::GetMetadataResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetMetadataRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::get_metadata(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetMetadataSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/WatchMetadata" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchMetadataSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::ServerStreamingService<super::WatchMetadataRequest>
+                    for WatchMetadataSvc<T> {
+                        type Response = super::WatchMetadataResponse;
+                        type ResponseStream = T::WatchMetadataStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WatchMetadataRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::watch_metadata(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchMetadataSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/TransferLeadership" => {
+                    #[allow(non_camel_case_types)]
+                    struct TransferLeadershipSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::TransferLeadershipRequest>
+                    for TransferLeadershipSvc<T> {
+                        type Response = super::TransferLeadershipResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransferLeadershipRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::transfer_leadership(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TransferLeadershipSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/ReassignPartition" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReassignPartitionSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::ReassignPartitionRequest>
+                    for ReassignPartitionSvc<T> {
+                        type Response = super::ReassignPartitionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReassignPartitionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::reassign_partition(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReassignPartitionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/AddNode" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddNodeSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::AddNodeRequest>
+                    for AddNodeSvc<T> {
+                        type Response = super::AddNodeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddNodeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::add_node(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddNodeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/RemoveNode" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveNodeSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::RemoveNodeRequest>
+                    for RemoveNodeSvc<T> {
+                        type Response = super::RemoveNodeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveNodeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::remove_node(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveNodeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/Rebalance" => {
+                    #[allow(non_camel_case_types)]
+                    struct RebalanceSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::RebalanceRequest>
+                    for RebalanceSvc<T> {
+                        type Response = super::RebalanceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RebalanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::rebalance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RebalanceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/CheckHealth" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckHealthSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::CheckHealthRequest>
+                    for CheckHealthSvc<T> {
+                        type Response = super::CheckHealthResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckHealthRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::check_health(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckHealthSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ClusterService/Recover" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecoverSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::RecoverRequest>
+                    for RecoverSvc<T> {
+                        type Response = super::RecoverResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecoverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::recover(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecoverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ClusterServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.ClusterService";
+    impl<T> tonic::server::NamedService for ClusterServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Requests the state of balancing.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetBalanceRequest {}
+/// The state of balancing.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetBalanceResponse {
+    /// Whether the cluster balances itself and replaces dead nodes.
+    #[prost(bool, tag = "1")]
+    pub is_on: bool,
+    /// The first 100 moves in progress.
+    #[prost(message, repeated, tag = "2")]
+    pub moves: ::prost::alloc::vec::Vec<MoveProgress>,
+    /// All moves that are in progress or planned, by reason. While balancing is off, the planned ones
+    /// are those that turning it on would start.
+    #[prost(message, repeated, tag = "3")]
+    pub totals: ::prost::alloc::vec::Vec<MoveTotal>,
+    /// The bytes that remain to be copied for those moves.
+    #[prost(uint64, tag = "4")]
+    pub bytes_left: u64,
+    /// How long that takes at least, at `cluster.move_bytes_per_second`. Absent without that limit.
+    #[prost(uint64, optional, tag = "5")]
+    pub time_left_ms: ::core::option::Option<u64>,
+    /// Human-readable descriptions of what the cluster waits for, or cannot fix by itself.
+    #[prost(string, repeated, tag = "6")]
+    pub obstacles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A move in progress.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveProgress {
+    /// The partition and its nodes.
+    #[prost(message, optional, tag = "1")]
+    pub planned: ::core::option::Option<PlannedMove>,
+    /// Why it moves.
+    #[prost(enumeration = "MoveReason", tag = "2")]
+    pub reason: i32,
+    /// The bytes that its new replicas lack.
+    #[prost(uint64, tag = "3")]
+    pub bytes_left: u64,
+    /// Why it cannot continue now; empty if it can.
+    #[prost(string, tag = "4")]
+    pub waits_for: ::prost::alloc::string::String,
+}
+/// The moves with one reason.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveTotal {
+    /// The reason.
+    #[prost(enumeration = "MoveReason", tag = "1")]
+    pub reason: i32,
+    /// The partitions that are moving.
+    #[prost(uint32, tag = "2")]
+    pub moving: u32,
+    /// The partitions whose move has not started.
+    #[prost(uint32, tag = "3")]
+    pub planned: u32,
+    /// The bytes that remain to be copied for both.
+    #[prost(uint64, tag = "4")]
+    pub bytes_left: u64,
+}
+/// Turns balancing on or off. Moves in progress finish in either case.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetBalanceRequest {
+    /// The new mode.
+    #[prost(bool, tag = "1")]
+    pub is_on: bool,
+}
+/// The mode is committed.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetBalanceResponse {}
+/// Cancels the moves that are not repairs.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMovesRequest {}
+/// The cancellations are committed, and continue in the background.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMovesResponse {
+    /// The moves that were cancelled.
+    #[prost(uint32, tag = "1")]
+    pub cancelled: u32,
+    /// The moves with other reasons, which continue.
+    #[prost(uint32, tag = "2")]
+    pub continuing: u32,
+    /// Whether balancing is on, and will therefore plan again.
+    #[prost(bool, tag = "3")]
+    pub is_on: bool,
+}
+/// Starts, extends or ends a node's maintenance.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainNodeRequest {
+    /// The node's id.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// How long it lasts from now, at most 30 days. 0 ends it.
+    #[prost(uint64, tag = "2")]
+    pub duration_ms: u64,
+}
+/// The change is committed. The node hands over its leaderships in the background.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainNodeResponse {
+    /// When the maintenance ends, in milliseconds since the Unix epoch. Absent if it has ended.
+    #[prost(int64, optional, tag = "1")]
+    pub until_ms: ::core::option::Option<i64>,
+}
+/// Requests the state of all nodes.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNodeStatesRequest {}
+/// The state of all nodes.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListNodeStatesResponse {
+    /// Sorted by id.
+    #[prost(message, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<NodeCondition>,
+}
+/// What `Node` does not show about a node.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeCondition {
+    /// The node's id.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Whether it votes in the metadata group.
+    #[prost(bool, tag = "2")]
+    pub is_voter: bool,
+    /// The free space of its file system. Absent if it is unreachable, or does not report this.
+    #[prost(uint64, optional, tag = "3")]
+    pub disk_free_bytes: ::core::option::Option<u64>,
+    /// The used and free space together, as `df` counts them. Absent like `disk_free_bytes`.
+    #[prost(uint64, optional, tag = "4")]
+    pub disk_capacity_bytes: ::core::option::Option<u64>,
+    /// Whether a sync of its disk has not returned for 10 s.
+    #[prost(bool, tag = "5")]
+    pub is_disk_stalled: bool,
+    /// When its maintenance ends, in milliseconds since the Unix epoch. Absent if there is none.
+    #[prost(int64, optional, tag = "6")]
+    pub drained_until_ms: ::core::option::Option<i64>,
+}
+/// Requests a safety check before a rack is stopped.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckRackRequest {
+    /// The rack's name.
+    #[prost(string, tag = "1")]
+    pub rack: ::prost::alloc::string::String,
+}
+/// Why a partition moves. The values from REPLICATION_FACTOR on are goals, in their order.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MoveReason {
+    /// Not recorded: a repair of a replica, a recovery, or a move below feature level 8.
+    Unspecified = 0,
+    /// A user has chosen its nodes. Balancing then leaves it there.
+    Assignment = 1,
+    /// It returns to its nodes, because a move was cancelled or could not finish.
+    Cancellation = 2,
+    /// It has too few or too many replicas.
+    ReplicationFactor = 3,
+    /// One of its nodes is being removed.
+    Removal = 4,
+    /// One of its nodes has been down for `cluster.replace_after_ms`.
+    Replacement = 5,
+    /// Several of its replicas share a rack.
+    Racks = 6,
+    /// One of its nodes has used more than 80 % of its disk.
+    FreeSpace = 7,
+    /// Some nodes have more of its topic than others.
+    TopicSpread = 8,
+    /// Some disks are fuller than others.
+    DiskUse = 9,
+    /// Some nodes have more replicas than others.
+    ReplicaCount = 10,
+    /// Some nodes lead more traffic or partitions than others. No data moves.
+    Leaders = 11,
+}
+impl MoveReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MOVE_REASON_UNSPECIFIED",
+            Self::Assignment => "MOVE_REASON_ASSIGNMENT",
+            Self::Cancellation => "MOVE_REASON_CANCELLATION",
+            Self::ReplicationFactor => "MOVE_REASON_REPLICATION_FACTOR",
+            Self::Removal => "MOVE_REASON_REMOVAL",
+            Self::Replacement => "MOVE_REASON_REPLACEMENT",
+            Self::Racks => "MOVE_REASON_RACKS",
+            Self::FreeSpace => "MOVE_REASON_FREE_SPACE",
+            Self::TopicSpread => "MOVE_REASON_TOPIC_SPREAD",
+            Self::DiskUse => "MOVE_REASON_DISK_USE",
+            Self::ReplicaCount => "MOVE_REASON_REPLICA_COUNT",
+            Self::Leaders => "MOVE_REASON_LEADERS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MOVE_REASON_UNSPECIFIED" => Some(Self::Unspecified),
+            "MOVE_REASON_ASSIGNMENT" => Some(Self::Assignment),
+            "MOVE_REASON_CANCELLATION" => Some(Self::Cancellation),
+            "MOVE_REASON_REPLICATION_FACTOR" => Some(Self::ReplicationFactor),
+            "MOVE_REASON_REMOVAL" => Some(Self::Removal),
+            "MOVE_REASON_REPLACEMENT" => Some(Self::Replacement),
+            "MOVE_REASON_RACKS" => Some(Self::Racks),
+            "MOVE_REASON_FREE_SPACE" => Some(Self::FreeSpace),
+            "MOVE_REASON_TOPIC_SPREAD" => Some(Self::TopicSpread),
+            "MOVE_REASON_DISK_USE" => Some(Self::DiskUse),
+            "MOVE_REASON_REPLICA_COUNT" => Some(Self::ReplicaCount),
+            "MOVE_REASON_LEADERS" => Some(Self::Leaders),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod balance_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Shows and controls where replicas, votes and leaders move. Any node accepts every call. Reading
+    /// needs the permission to see the cluster, and changing needs admin permission on it.
+    #[derive(Debug, Clone)]
+    pub struct BalanceServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BalanceServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BalanceServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BalanceServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BalanceServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Reports what is moving and why, what is planned, and what the cluster cannot fix by itself.
+        pub async fn get_balance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetBalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetBalanceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BalanceService/GetBalance",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BalanceService", "GetBalance"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Turns automatic balancing and the replacement of dead nodes on or off. Needs feature level 8.
+        pub async fn set_balance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetBalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetBalanceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BalanceService/SetBalance",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BalanceService", "SetBalance"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns each partition that is moving for balance, or to nodes that a user has chosen, to the
+        /// nodes that it came from. Repairs and the removal of a node continue.
+        pub async fn cancel_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelMovesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BalanceService/CancelMoves",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BalanceService", "CancelMoves"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts or ends a node's maintenance, during which it leads nothing and is not replaced. Needs
+        /// feature level 8.
+        pub async fn drain_node(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DrainNodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DrainNodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BalanceService/DrainNode",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BalanceService", "DrainNode"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns each node's vote, disk and maintenance.
+        pub async fn list_node_states(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListNodeStatesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListNodeStatesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BalanceService/ListNodeStates",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.BalanceService", "ListNodeStates"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks that all nodes of a rack can be stopped safely now.
+        pub async fn check_rack(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckRackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckHealthResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BalanceService/CheckRack",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BalanceService", "CheckRack"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod balance_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BalanceServiceServer.
+    #[async_trait]
+    pub trait BalanceService: std::marker::Send + std::marker::Sync + 'static {
+        /// Reports what is moving and why, what is planned, and what the cluster cannot fix by itself.
+        async fn get_balance(
+            &self,
+            request: tonic::Request<super::GetBalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetBalanceResponse>,
+            tonic::Status,
+        >;
+        /// Turns automatic balancing and the replacement of dead nodes on or off. Needs feature level 8.
+        async fn set_balance(
+            &self,
+            request: tonic::Request<super::SetBalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetBalanceResponse>,
+            tonic::Status,
+        >;
+        /// Returns each partition that is moving for balance, or to nodes that a user has chosen, to the
+        /// nodes that it came from. Repairs and the removal of a node continue.
+        async fn cancel_moves(
+            &self,
+            request: tonic::Request<super::CancelMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelMovesResponse>,
+            tonic::Status,
+        >;
+        /// Starts or ends a node's maintenance, during which it leads nothing and is not replaced. Needs
+        /// feature level 8.
+        async fn drain_node(
+            &self,
+            request: tonic::Request<super::DrainNodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DrainNodeResponse>,
+            tonic::Status,
+        >;
+        /// Returns each node's vote, disk and maintenance.
+        async fn list_node_states(
+            &self,
+            request: tonic::Request<super::ListNodeStatesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListNodeStatesResponse>,
+            tonic::Status,
+        >;
+        /// Checks that all nodes of a rack can be stopped safely now.
+        async fn check_rack(
+            &self,
+            request: tonic::Request<super::CheckRackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckHealthResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Shows and controls where replicas, votes and leaders move. Any node accepts every call. Reading
+    /// needs the permission to see the cluster, and changing needs admin permission on it.
+    #[derive(Debug)]
+    pub struct BalanceServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BalanceServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BalanceServiceServer<T>
+    where
+        T: BalanceService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.BalanceService/GetBalance" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetBalanceSvc<T: BalanceService>(pub Arc<T>);
+                    impl<
+                        T: BalanceService,
+                    > tonic::server::UnaryService<super::GetBalanceRequest>
+                    for GetBalanceSvc<T> {
+                        type Response = super::GetBalanceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetBalanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BalanceService>::get_balance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetBalanceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BalanceService/SetBalance" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetBalanceSvc<T: BalanceService>(pub Arc<T>);
+                    impl<
+                        T: BalanceService,
+                    > tonic::server::UnaryService<super::SetBalanceRequest>
+                    for SetBalanceSvc<T> {
+                        type Response = super::SetBalanceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetBalanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BalanceService>::set_balance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetBalanceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BalanceService/CancelMoves" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelMovesSvc<T: BalanceService>(pub Arc<T>);
+                    impl<
+                        T: BalanceService,
+                    > tonic::server::UnaryService<super::CancelMovesRequest>
+                    for CancelMovesSvc<T> {
+                        type Response = super::CancelMovesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelMovesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BalanceService>::cancel_moves(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelMovesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BalanceService/DrainNode" => {
+                    #[allow(non_camel_case_types)]
+                    struct DrainNodeSvc<T: BalanceService>(pub Arc<T>);
+                    impl<
+                        T: BalanceService,
+                    > tonic::server::UnaryService<super::DrainNodeRequest>
+                    for DrainNodeSvc<T> {
+                        type Response = super::DrainNodeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DrainNodeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BalanceService>::drain_node(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DrainNodeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BalanceService/ListNodeStates" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListNodeStatesSvc<T: BalanceService>(pub Arc<T>);
+                    impl<
+                        T: BalanceService,
+                    > tonic::server::UnaryService<super::ListNodeStatesRequest>
+                    for ListNodeStatesSvc<T> {
+                        type Response = super::ListNodeStatesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListNodeStatesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BalanceService>::list_node_states(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListNodeStatesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BalanceService/CheckRack" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckRackSvc<T: BalanceService>(pub Arc<T>);
+                    impl<
+                        T: BalanceService,
+                    > tonic::server::UnaryService<super::CheckRackRequest>
+                    for CheckRackSvc<T> {
+                        type Response = super::CheckHealthResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckRackRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BalanceService>::check_rack(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckRackSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BalanceServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.BalanceService";
+    impl<T> tonic::server::NamedService for BalanceServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Requests a verification.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1788,226 +4408,6 @@ pub mod mirror_verification_service_server {
     pub const SERVICE_NAME: &str = "highwater.v1.MirrorVerificationService";
     impl<T> tonic::server::NamedService for MirrorVerificationServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// One header of a record. Keys may repeat; order is kept.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Header {
-    /// The header's name.
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    /// The header's value; absent is different from empty.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub value: ::core::option::Option<::prost::bytes::Bytes>,
-}
-/// An event to publish.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Record {
-    /// Selects the partition and, in compacted topics, identifies the record. If absent, any partition
-    /// may be used.
-    #[prost(bytes = "bytes", optional, tag = "1")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// The event itself. Absent is a tombstone in compacted topics.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub value: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Metadata attached to the record.
-    #[prost(message, repeated, tag = "3")]
-    pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Create time in milliseconds since the Unix epoch; if absent, the broker's current time.
-    #[prost(int64, optional, tag = "4")]
-    pub timestamp_ms: ::core::option::Option<i64>,
-}
-/// An event returned to a consumer.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchedRecord {
-    /// Position in its partition.
-    #[prost(int64, tag = "1")]
-    pub offset: i64,
-    /// Create time in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "2")]
-    pub timestamp_ms: i64,
-    /// The key, if it has one.
-    #[prost(bytes = "bytes", optional, tag = "3")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// The value; absent is a tombstone.
-    #[prost(bytes = "bytes", optional, tag = "4")]
-    pub value: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Metadata attached to the record.
-    #[prost(message, repeated, tag = "5")]
-    pub headers: ::prost::alloc::vec::Vec<Header>,
-}
-/// A position in a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Position {
-    /// How the position is specified.
-    #[prost(oneof = "position::At", tags = "1, 2, 3, 4")]
-    pub at: ::core::option::Option<position::At>,
-}
-/// Nested message and enum types in `Position`.
-pub mod position {
-    /// Marks the start of the partition.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Start {}
-    /// Marks the end of the partition.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct End {}
-    /// How the position is specified.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum At {
-        /// The record with this offset, or the first one after it.
-        #[prost(int64, tag = "1")]
-        Offset(i64),
-        /// The first record whose timestamp is at or after this many milliseconds since the Unix epoch.
-        #[prost(int64, tag = "2")]
-        TimestampMs(i64),
-        /// The first retained record.
-        #[prost(message, tag = "3")]
-        Start(Start),
-        /// After the last readable record, so that only later commits are read. This is at or after
-        /// every record that was acknowledged as durable before the request.
-        #[prost(message, tag = "4")]
-        End(End),
-    }
-}
-/// Identifies a client at the start of a stream.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClientInfo {
-    /// Free text that appears in logs and metrics, for example the application's name.
-    #[prost(string, tag = "1")]
-    pub client_id: ::prost::alloc::string::String,
-    /// Name and version of the client library, for example "highwater-client/0.1.0".
-    #[prost(string, tag = "2")]
-    pub version: ::prost::alloc::string::String,
-    /// The highest feature level that the client supports, starting at 1.
-    #[prost(uint32, tag = "3")]
-    pub feature_level: u32,
-}
-/// Identifies a broker at the start of a stream.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BrokerInfo {
-    /// The cluster's id (a UUID); empty until the cluster is bootstrapped.
-    #[prost(string, tag = "1")]
-    pub cluster_id: ::prost::alloc::string::String,
-    /// The id of the responding node.
-    #[prost(uint64, tag = "2")]
-    pub node_id: u64,
-    /// Version of the broker, for example "0.1.0".
-    #[prost(string, tag = "3")]
-    pub version: ::prost::alloc::string::String,
-    /// The cluster's feature level: the highest that all its nodes support.
-    #[prost(uint32, tag = "4")]
-    pub feature_level: u32,
-}
-/// The failure of one item on a stream that stays open. It carries the same information as the
-/// google.rpc.Status and google.rpc.ErrorInfo of a failed unary call.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ErrorDetail {
-    /// The gRPC status code.
-    #[prost(int32, tag = "1")]
-    pub code: i32,
-    /// Machine-readable reason in UPPER_SNAKE_CASE; clients branch on this, never on the message.
-    #[prost(string, tag = "2")]
-    pub reason: ::prost::alloc::string::String,
-    /// A human-readable description of the error and how to fix it.
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    /// Details specific to the reason, for example "leader_node_id" and "leader_address" for
-    /// NOT_LEADER.
-    #[prost(btree_map = "string, string", tag = "4")]
-    pub metadata: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// Whether retrying the same request may succeed.
-    #[prost(bool, tag = "5")]
-    pub retriable: bool,
-    /// Whether the event may have been written despite the error.
-    #[prost(bool, tag = "6")]
-    pub may_have_been_written: bool,
-}
-/// The durability that an event must reach before it is acknowledged. Only ACKS_QUORUM_FSYNC
-/// guarantees that an acknowledged event is never lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Acks {
-    /// The default: the same as ACKS_QUORUM_FSYNC.
-    Unspecified = 0,
-    /// A majority of the replicas has fsynced it, so it is below the high watermark.
-    QuorumFsync = 1,
-    /// A majority of the replicas has appended it, possibly without fsync. While more than 32 MiB of
-    /// the partition is uncommitted, this level and ACKS_LEADER behave like ACKS_QUORUM_FSYNC, which
-    /// limits producers to the speed of the disks.
-    Quorum = 2,
-    /// The leader has appended it; its offset is provisional.
-    Leader = 3,
-}
-impl Acks {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ACKS_UNSPECIFIED",
-            Self::QuorumFsync => "ACKS_QUORUM_FSYNC",
-            Self::Quorum => "ACKS_QUORUM",
-            Self::Leader => "ACKS_LEADER",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ACKS_UNSPECIFIED" => Some(Self::Unspecified),
-            "ACKS_QUORUM_FSYNC" => Some(Self::QuorumFsync),
-            "ACKS_QUORUM" => Some(Self::Quorum),
-            "ACKS_LEADER" => Some(Self::Leader),
-            _ => None,
-        }
-    }
-}
-/// Codec of a record batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Compression {
-    /// The default: the same as COMPRESSION_NONE.
-    Unspecified = 0,
-    /// Not compressed.
-    None = 1,
-    /// gzip.
-    Gzip = 2,
-    /// snappy, in the framing of Kafka's Java client.
-    Snappy = 3,
-    /// lz4 frame.
-    Lz4 = 4,
-    /// zstd.
-    Zstd = 5,
-}
-impl Compression {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "COMPRESSION_UNSPECIFIED",
-            Self::None => "COMPRESSION_NONE",
-            Self::Gzip => "COMPRESSION_GZIP",
-            Self::Snappy => "COMPRESSION_SNAPPY",
-            Self::Lz4 => "COMPRESSION_LZ4",
-            Self::Zstd => "COMPRESSION_ZSTD",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "COMPRESSION_UNSPECIFIED" => Some(Self::Unspecified),
-            "COMPRESSION_NONE" => Some(Self::None),
-            "COMPRESSION_GZIP" => Some(Self::Gzip),
-            "COMPRESSION_SNAPPY" => Some(Self::Snappy),
-            "COMPRESSION_LZ4" => Some(Self::Lz4),
-            "COMPRESSION_ZSTD" => Some(Self::Zstd),
-            _ => None,
-        }
     }
 }
 /// Requests records from one partition.
@@ -12588,1480 +14988,6 @@ pub mod dead_letter_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.v1.DeadLetterService";
     impl<T> tonic::server::NamedService for DeadLetterServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Requests a description of the cluster.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetClusterRequest {
-    /// Identifies the client; optional.
-    #[prost(message, optional, tag = "1")]
-    pub client: ::core::option::Option<ClientInfo>,
-}
-/// A description of the cluster.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetClusterResponse {
-    /// The responding broker, with the cluster id, version and feature level.
-    #[prost(message, optional, tag = "1")]
-    pub broker: ::core::option::Option<BrokerInfo>,
-    /// Node id of the metadata group's leader; 0 while there is none.
-    #[prost(uint64, tag = "2")]
-    pub metadata_leader: u64,
-    /// All nodes, sorted by id.
-    #[prost(message, repeated, tag = "3")]
-    pub nodes: ::prost::alloc::vec::Vec<Node>,
-    /// Number of topics.
-    #[prost(uint32, tag = "4")]
-    pub topics: u32,
-    /// Number of partitions.
-    #[prost(uint32, tag = "5")]
-    pub partitions: u32,
-    /// Ids of removed nodes.
-    #[prost(uint64, repeated, tag = "6")]
-    pub removed_nodes: ::prost::alloc::vec::Vec<u64>,
-}
-/// A node of the cluster.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Node {
-    /// The node's id.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// The address that it advertises for the caller's listener.
-    #[prost(string, tag = "2")]
-    pub address: ::prost::alloc::string::String,
-    /// Its address for traffic between nodes.
-    #[prost(string, tag = "3")]
-    pub internal_address: ::prost::alloc::string::String,
-    /// Whether the responding node has received a message from it within the election timeout.
-    #[prost(bool, tag = "4")]
-    pub alive: bool,
-    /// Number of partitions it leads.
-    #[prost(uint32, tag = "5")]
-    pub leaders: u32,
-    /// Number of replicas it holds.
-    #[prost(uint32, tag = "6")]
-    pub replicas: u32,
-    /// Its version; empty if not known.
-    #[prost(string, tag = "7")]
-    pub version: ::prost::alloc::string::String,
-    /// Its membership state.
-    #[prost(enumeration = "NodeState", tag = "8")]
-    pub state: i32,
-    /// Its rack; empty if not configured.
-    #[prost(string, tag = "9")]
-    pub rack: ::prost::alloc::string::String,
-}
-/// Requests the cluster's health.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetHealthRequest {}
-/// The cluster's health.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetHealthResponse {
-    /// True if every node is alive and every partition has a leader and all its replicas in sync.
-    #[prost(bool, tag = "1")]
-    pub healthy: bool,
-    /// Human-readable descriptions of the problems; empty when healthy.
-    #[prost(string, repeated, tag = "2")]
-    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Number of partitions without a leader.
-    #[prost(uint32, tag = "3")]
-    pub leaderless_partitions: u32,
-    /// Number of partitions with a lagging or unavailable replica.
-    #[prost(uint32, tag = "4")]
-    pub under_replicated_partitions: u32,
-    /// Ids of nodes that are not alive.
-    #[prost(uint64, repeated, tag = "5")]
-    pub dead_nodes: ::prost::alloc::vec::Vec<u64>,
-    /// Human-readable descriptions of changes in progress, such as partition moves and node removals.
-    /// These are not problems.
-    #[prost(string, repeated, tag = "6")]
-    pub in_progress: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Requests routing metadata.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetMetadataRequest {
-    /// Identifies the client.
-    #[prost(message, optional, tag = "1")]
-    pub client: ::core::option::Option<ClientInfo>,
-    /// Topic names; empty means all.
-    #[prost(string, repeated, tag = "2")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Routing metadata.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetMetadataResponse {
-    /// The responding broker.
-    #[prost(message, optional, tag = "1")]
-    pub broker: ::core::option::Option<BrokerInfo>,
-    /// All nodes, sorted by id.
-    #[prost(message, repeated, tag = "2")]
-    pub nodes: ::prost::alloc::vec::Vec<Node>,
-    /// The requested topics that exist.
-    #[prost(message, repeated, tag = "3")]
-    pub topics: ::prost::alloc::vec::Vec<TopicMetadata>,
-    /// Increases with every metadata change that this node observes. Not comparable between nodes.
-    #[prost(uint64, tag = "4")]
-    pub version: u64,
-}
-/// Routing metadata for a topic.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TopicMetadata {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The topic's id.
-    #[prost(string, tag = "2")]
-    pub id: ::prost::alloc::string::String,
-    /// Its partitions, in order.
-    #[prost(message, repeated, tag = "3")]
-    pub partitions: ::prost::alloc::vec::Vec<PartitionMetadata>,
-    /// Maximum record size in bytes (`max.message.bytes`).
-    #[prost(uint32, tag = "4")]
-    pub record_bytes_max: u32,
-}
-/// Routing metadata for a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PartitionMetadata {
-    /// The partition number.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// Node id of the leader; 0 while there is none.
-    #[prost(uint64, tag = "2")]
-    pub leader: u64,
-    /// The leader epoch that `leader` refers to. Prefer the information with the higher epoch.
-    #[prost(uint64, tag = "3")]
-    pub leader_epoch: u64,
-}
-/// Subscribes to routing metadata.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WatchMetadataRequest {
-    /// Identifies the client.
-    #[prost(message, optional, tag = "1")]
-    pub client: ::core::option::Option<ClientInfo>,
-    /// Topic names; empty means all.
-    #[prost(string, repeated, tag = "2")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// An update of the routing metadata.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WatchMetadataResponse {
-    /// The complete metadata, not a delta.
-    #[prost(message, optional, tag = "1")]
-    pub metadata: ::core::option::Option<GetMetadataResponse>,
-}
-/// Requests a leadership transfer.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransferLeadershipRequest {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// Node id of the replica that should lead; 0 means the most caught-up one.
-    #[prost(uint64, tag = "3")]
-    pub to_node_id: u64,
-}
-/// The result of a leadership transfer.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransferLeadershipResponse {
-    /// Node id of the leader.
-    #[prost(uint64, tag = "1")]
-    pub leader: u64,
-}
-/// Requests a reassignment of a partition's replicas.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReassignPartitionRequest {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// Ids of the nodes that should hold a replica, preferred leader first; empty keeps the current
-    /// nodes.
-    #[prost(uint64, repeated, tag = "3")]
-    pub node_ids: ::prost::alloc::vec::Vec<u64>,
-    /// The subset of those nodes whose replica has lost its data. Each gets a new replica, and the old
-    /// one's remaining files are set aside.
-    #[prost(uint64, repeated, tag = "4")]
-    pub replace_node_ids: ::prost::alloc::vec::Vec<u64>,
-}
-/// The reassignment is committed and continues in the background.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReassignPartitionResponse {}
-/// Cancels a node's removal, or allows it to rejoin with an empty data directory.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AddNodeRequest {
-    /// The node's id.
-    #[prost(uint64, tag = "1")]
-    pub node_id: u64,
-}
-/// The change is committed.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AddNodeResponse {
-    /// The node's id.
-    #[prost(uint64, tag = "1")]
-    pub node_id: u64,
-}
-/// Requests the removal of a node.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveNodeRequest {
-    /// The node's id.
-    #[prost(uint64, tag = "1")]
-    pub node_id: u64,
-}
-/// The removal is committed and continues in the background.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveNodeResponse {}
-/// Requests a rebalance plan.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RebalanceRequest {
-    /// Start the moves instead of only returning them.
-    #[prost(bool, tag = "1")]
-    pub execute: bool,
-}
-/// A rebalance plan.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RebalanceResponse {
-    /// The planned moves; empty if the cluster is balanced.
-    #[prost(message, repeated, tag = "1")]
-    pub moves: ::prost::alloc::vec::Vec<PlannedMove>,
-    /// The number of moves started. With `execute` this is all of them, unless the plan is very large
-    /// or a partition was reassigned concurrently.
-    #[prost(uint32, tag = "2")]
-    pub started: u32,
-}
-/// A planned reassignment of one partition.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PlannedMove {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// Ids of its current nodes, preferred leader first.
-    #[prost(uint64, repeated, tag = "3")]
-    pub from_node_ids: ::prost::alloc::vec::Vec<u64>,
-    /// Ids of its planned nodes. If only the order differs, only the preferred leader changes.
-    #[prost(uint64, repeated, tag = "4")]
-    pub to_node_ids: ::prost::alloc::vec::Vec<u64>,
-}
-/// Requests a safety check before a maintenance step.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckHealthRequest {
-    /// Id of the node to be stopped; 0 checks the whole cluster.
-    #[prost(uint64, tag = "1")]
-    pub without_node_id: u64,
-}
-/// The result of a safety check.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CheckHealthResponse {
-    /// Whether it is safe to proceed.
-    #[prost(bool, tag = "1")]
-    pub is_safe: bool,
-    /// The reasons why it is not safe.
-    #[prost(message, repeated, tag = "2")]
-    pub problems: ::prost::alloc::vec::Vec<HealthProblem>,
-    /// Human-readable descriptions of changes in progress. The whole-cluster check passes only if
-    /// there are none.
-    #[prost(string, repeated, tag = "3")]
-    pub in_progress: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Information for the operator that does not affect `is_safe`.
-    #[prost(string, repeated, tag = "4")]
-    pub notices: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// A problem found by a health check.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HealthProblem {
-    /// A human-readable description, with a suggested fix.
-    #[prost(string, tag = "1")]
-    pub text: ::prost::alloc::string::String,
-    /// Whether the problem persists until an operator intervenes.
-    #[prost(bool, tag = "2")]
-    pub needs_operator: bool,
-}
-/// Lists the surviving copies of a Raft group that has lost its quorum, or recovers it from one.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecoverRequest {
-    /// The topic's name; empty for the cluster's metadata.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// Id of the node to recover from; 0 only lists the copies.
-    #[prost(uint64, tag = "3")]
-    pub from_node_id: u64,
-}
-/// The copies that existed before any recovery.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RecoverResponse {
-    /// The copies on reachable nodes, most complete first.
-    #[prost(message, repeated, tag = "1")]
-    pub copies: ::prost::alloc::vec::Vec<ReplicaCopy>,
-    /// Ids of unreachable nodes that held a copy. They may have more data.
-    #[prost(uint64, repeated, tag = "2")]
-    pub silent_node_ids: ::prost::alloc::vec::Vec<u64>,
-}
-/// One node's copy of a Raft group's log.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReplicaCopy {
-    /// The node's id.
-    #[prost(uint64, tag = "1")]
-    pub node_id: u64,
-    /// The leader epoch of the last entry. Of two copies, the one with the higher epoch is more
-    /// recent.
-    #[prost(uint64, tag = "2")]
-    pub leader_epoch: u64,
-    /// Index of the last entry.
-    #[prost(uint64, tag = "3")]
-    pub last_index: u64,
-    /// The log end offset; 0 for the metadata.
-    #[prost(int64, tag = "4")]
-    pub end_offset: i64,
-    /// Whether the copy was set aside when its replica was replaced.
-    #[prost(bool, tag = "5")]
-    pub is_set_aside: bool,
-    /// Why the copy is unusable; empty if it is usable.
-    #[prost(string, tag = "6")]
-    pub damage: ::prost::alloc::string::String,
-}
-/// A node's membership state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum NodeState {
-    /// Not set.
-    Unspecified = 0,
-    /// A regular member.
-    Active = 1,
-    /// Being removed: its replicas are moving to other nodes.
-    Draining = 2,
-}
-impl NodeState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "NODE_STATE_UNSPECIFIED",
-            Self::Active => "NODE_STATE_ACTIVE",
-            Self::Draining => "NODE_STATE_DRAINING",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "NODE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "NODE_STATE_ACTIVE" => Some(Self::Active),
-            "NODE_STATE_DRAINING" => Some(Self::Draining),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod cluster_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Describes and administers the cluster. Any node accepts every call.
-    #[derive(Debug, Clone)]
-    pub struct ClusterServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl ClusterServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> ClusterServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> ClusterServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            ClusterServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Describes the cluster and its nodes.
-        pub async fn get_cluster(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetClusterResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/GetCluster",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetCluster"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the cluster's health and any problems.
-        pub async fn get_health(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetHealthRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetHealthResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/GetHealth",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetHealth"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the node addresses and partition leaders that a client needs for routing.
-        pub async fn get_metadata(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetMetadataRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetMetadataResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/GetMetadata",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetMetadata"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Streams the routing metadata: the current state immediately, and again after every change.
-        pub async fn watch_metadata(
-            &mut self,
-            request: impl tonic::IntoRequest<super::WatchMetadataRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WatchMetadataResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/WatchMetadata",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "WatchMetadata"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Transfers the leadership of a partition to another replica.
-        pub async fn transfer_leadership(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransferLeadershipResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/TransferLeadership",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("highwater.v1.ClusterService", "TransferLeadership"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Moves a partition to other nodes, or replaces a replica that has lost its data. Returns once
-        /// the reassignment is committed; GetHealth reports its progress.
-        pub async fn reassign_partition(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReassignPartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReassignPartitionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/ReassignPartition",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("highwater.v1.ClusterService", "ReassignPartition"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Cancels the removal of a draining node. For any other node, allows it to rejoin once with an
-        /// empty data directory, after which its replicas are rebuilt. A new node joins automatically and
-        /// does not need this call.
-        pub async fn add_node(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AddNodeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AddNodeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/AddNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "AddNode"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Removes a live or dead node after moving its replicas to other nodes. Its id is never reused.
-        /// Returns once the removal is committed; GetCluster and GetHealth report its progress.
-        pub async fn remove_node(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveNodeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/RemoveNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "RemoveNode"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Plans the moves that would spread replicas and preferred leaders evenly, and optionally starts
-        /// them.
-        pub async fn rebalance(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RebalanceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RebalanceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/Rebalance",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "Rebalance"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Checks that the cluster is healthy with no change in progress, or that one node can be stopped
-        /// safely now.
-        pub async fn check_health(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CheckHealthRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckHealthResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/CheckHealth",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "CheckHealth"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Recovers a partition, or the cluster's metadata, from one surviving copy after a majority of
-        /// its replicas is lost. Data that only the lost replicas had is discarded.
-        pub async fn recover(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RecoverRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RecoverResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ClusterService/Recover",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "Recover"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod cluster_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with ClusterServiceServer.
-    #[async_trait]
-    pub trait ClusterService: std::marker::Send + std::marker::Sync + 'static {
-        /// Describes the cluster and its nodes.
-        async fn get_cluster(
-            &self,
-            request: tonic::Request<super::GetClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetClusterResponse>,
-            tonic::Status,
-        >;
-        /// Returns the cluster's health and any problems.
-        async fn get_health(
-            &self,
-            request: tonic::Request<super::GetHealthRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetHealthResponse>,
-            tonic::Status,
-        >;
-        /// Returns the node addresses and partition leaders that a client needs for routing.
-        async fn get_metadata(
-            &self,
-            request: tonic::Request<super::GetMetadataRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetMetadataResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the WatchMetadata method.
-        type WatchMetadataStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::WatchMetadataResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Streams the routing metadata: the current state immediately, and again after every change.
-        async fn watch_metadata(
-            &self,
-            request: tonic::Request<super::WatchMetadataRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::WatchMetadataStream>,
-            tonic::Status,
-        >;
-        /// Transfers the leadership of a partition to another replica.
-        async fn transfer_leadership(
-            &self,
-            request: tonic::Request<super::TransferLeadershipRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransferLeadershipResponse>,
-            tonic::Status,
-        >;
-        /// Moves a partition to other nodes, or replaces a replica that has lost its data. Returns once
-        /// the reassignment is committed; GetHealth reports its progress.
-        async fn reassign_partition(
-            &self,
-            request: tonic::Request<super::ReassignPartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReassignPartitionResponse>,
-            tonic::Status,
-        >;
-        /// Cancels the removal of a draining node. For any other node, allows it to rejoin once with an
-        /// empty data directory, after which its replicas are rebuilt. A new node joins automatically and
-        /// does not need this call.
-        async fn add_node(
-            &self,
-            request: tonic::Request<super::AddNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddNodeResponse>, tonic::Status>;
-        /// Removes a live or dead node after moving its replicas to other nodes. Its id is never reused.
-        /// Returns once the removal is committed; GetCluster and GetHealth report its progress.
-        async fn remove_node(
-            &self,
-            request: tonic::Request<super::RemoveNodeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveNodeResponse>,
-            tonic::Status,
-        >;
-        /// Plans the moves that would spread replicas and preferred leaders evenly, and optionally starts
-        /// them.
-        async fn rebalance(
-            &self,
-            request: tonic::Request<super::RebalanceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RebalanceResponse>,
-            tonic::Status,
-        >;
-        /// Checks that the cluster is healthy with no change in progress, or that one node can be stopped
-        /// safely now.
-        async fn check_health(
-            &self,
-            request: tonic::Request<super::CheckHealthRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckHealthResponse>,
-            tonic::Status,
-        >;
-        /// Recovers a partition, or the cluster's metadata, from one surviving copy after a majority of
-        /// its replicas is lost. Data that only the lost replicas had is discarded.
-        async fn recover(
-            &self,
-            request: tonic::Request<super::RecoverRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecoverResponse>, tonic::Status>;
-    }
-    /// Describes and administers the cluster. Any node accepts every call.
-    #[derive(Debug)]
-    pub struct ClusterServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> ClusterServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ClusterServiceServer<T>
-    where
-        T: ClusterService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.ClusterService/GetCluster" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetClusterSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::GetClusterRequest>
-                    for GetClusterSvc<T> {
-                        type Response = super::GetClusterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetClusterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::get_cluster(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetClusterSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/GetHealth" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetHealthSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::GetHealthRequest>
-                    for GetHealthSvc<T> {
-                        type Response = super::GetHealthResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetHealthRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::get_health(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetHealthSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/GetMetadata" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetMetadataSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::GetMetadataRequest>
-                    for GetMetadataSvc<T> {
-                        type Response = super::GetMetadataResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetMetadataRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::get_metadata(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetMetadataSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/WatchMetadata" => {
-                    #[allow(non_camel_case_types)]
-                    struct WatchMetadataSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::ServerStreamingService<super::WatchMetadataRequest>
-                    for WatchMetadataSvc<T> {
-                        type Response = super::WatchMetadataResponse;
-                        type ResponseStream = T::WatchMetadataStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WatchMetadataRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::watch_metadata(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WatchMetadataSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/TransferLeadership" => {
-                    #[allow(non_camel_case_types)]
-                    struct TransferLeadershipSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::TransferLeadershipRequest>
-                    for TransferLeadershipSvc<T> {
-                        type Response = super::TransferLeadershipResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransferLeadershipRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::transfer_leadership(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TransferLeadershipSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/ReassignPartition" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReassignPartitionSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::ReassignPartitionRequest>
-                    for ReassignPartitionSvc<T> {
-                        type Response = super::ReassignPartitionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReassignPartitionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::reassign_partition(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReassignPartitionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/AddNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddNodeSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::AddNodeRequest>
-                    for AddNodeSvc<T> {
-                        type Response = super::AddNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::add_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/RemoveNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveNodeSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::RemoveNodeRequest>
-                    for RemoveNodeSvc<T> {
-                        type Response = super::RemoveNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::remove_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/Rebalance" => {
-                    #[allow(non_camel_case_types)]
-                    struct RebalanceSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::RebalanceRequest>
-                    for RebalanceSvc<T> {
-                        type Response = super::RebalanceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RebalanceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::rebalance(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RebalanceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/CheckHealth" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckHealthSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::CheckHealthRequest>
-                    for CheckHealthSvc<T> {
-                        type Response = super::CheckHealthResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckHealthRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::check_health(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckHealthSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ClusterService/Recover" => {
-                    #[allow(non_camel_case_types)]
-                    struct RecoverSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::RecoverRequest>
-                    for RecoverSvc<T> {
-                        type Response = super::RecoverResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RecoverRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::recover(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RecoverSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for ClusterServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.ClusterService";
-    impl<T> tonic::server::NamedService for ClusterServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

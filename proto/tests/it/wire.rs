@@ -108,7 +108,7 @@ fn members() -> RaftConfState {
 
 /// Commands of the metadata group, as stored in its log.
 fn commands() -> Vec<(&'static str, MetadataCommand)> {
-    let placement = PartitionPlacement { nodes: vec![1, 2, 3] };
+    let placement = PartitionPlacement { nodes: vec![1, 2, 3], ..Default::default() };
     let config = BTreeMap::from([("retention.ms".to_owned(), "1000".to_owned())]);
     let topic = ("orders".to_owned(), "1f0e".to_owned());
     let create = CreateTopic {

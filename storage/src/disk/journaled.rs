@@ -401,6 +401,10 @@ impl Disk for JournaledDisk {
         self.inner.space(dir)
     }
 
+    fn reserved_bytes(&self, dir: &Path) -> io::Result<u64> {
+        self.inner.reserved_bytes(dir)
+    }
+
     fn is_path_journaled(&self, path: &Path) -> bool {
         path.strip_prefix(&self.root).is_ok_and(|relative| self.shared.journal.covers(relative))
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_platform::{
-    FileSystem, free_and_total_bytes, platform, sync_all, sync_data, write_zeroes,
+    FileSystem, free_reserved_and_total_bytes, platform, sync_all, sync_data, write_zeroes,
 };
 use parking_lot::Mutex;
 
@@ -87,7 +87,7 @@ impl SyncfsAnchor {
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
-        let (free_bytes, total_bytes) = free_and_total_bytes(&self.dir)?;
+        let [free_bytes, _, total_bytes] = free_reserved_and_total_bytes(&self.dir)?;
         Ok(DiskSpace { free_bytes, total_bytes })
     }
 }
@@ -290,6 +290,11 @@ impl Disk for RealDisk {
 
     fn space(&self, dir: &Path) -> io::Result<Option<DiskSpace>> {
         self.anchor_for_dir(dir)?.space().map(Some)
+    }
+
+    fn reserved_bytes(&self, dir: &Path) -> io::Result<u64> {
+        let [_, reserved_bytes, _] = free_reserved_and_total_bytes(&self.anchor_for_dir(dir)?.dir)?;
+        Ok(reserved_bytes)
     }
 }
 

@@ -109,6 +109,9 @@ impl PeerEvents for Node {
         self.learn_fences(&batch.fences);
         self.inner.fences.filter(&mut batch);
         self.learn_announcements(from, &batch);
+        if let Some(status) = batch.status.take() {
+            self.inner.statuses.record(from, *status);
+        }
         self.engine().deliver(from, batch);
     }
 

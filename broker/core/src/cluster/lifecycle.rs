@@ -26,7 +26,7 @@ use super::membership::joined::JoinRecord;
 use super::membership::rollback_timer::{FINALIZE_AFTER_MS, RollbackTimer};
 use super::metadata::{Metadata, MetadataMachine, STALE_DIRECTORY_REASON, too_old_message};
 use super::node::{Inner, Node};
-use super::options::{NodeConfig, NodeDeps, NodeExtensions, StartError};
+use super::options::{BalancePolicy, NodeConfig, NodeDeps, NodeExtensions, StartError};
 use super::peer::PeerStreams;
 use super::peers::Peers;
 use super::peers::addresses::AddressBook;
@@ -77,6 +77,7 @@ impl Node {
         let clock = ClusterClock::new(Arc::clone(&deps.clock), Arc::clone(&deps.metrics));
         let extensions = NodeExtensions {
             confirmation: ConfirmationPolicy::default(),
+            balance: BalancePolicy::default(),
             finalize_after_ms: FINALIZE_AFTER_MS,
             internal_replication_factor: config.default_replication_factor,
             workers: None,
@@ -161,6 +162,10 @@ impl Node {
             confirmation: Confirmation::new(confirmation),
             replicas: LocalReplicas::new(engine, Arc::clone(&deps.clock)),
             peers: Peers::new(Arc::clone(&deps.clock)),
+            statuses: Default::default(),
+            balance_policy: extensions.balance,
+            surveys: Default::default(),
+            balance_report: Default::default(),
             leadership,
             announcements: Announcements::default(),
             shaper,
@@ -187,6 +192,7 @@ impl Node {
         } else if node.inner.config.seeds.is_empty() {
             node.bootstrap_single_node().map_err(failed)?;
         }
+        node.measure_capacity();
         node.start_tasks(transfers, is_member);
         Ok(node)
     }
@@ -211,7 +217,8 @@ impl Node {
         tasks.spawn(self.clone().lease_loop());
         tasks.spawn(self.clone().tombstone_expiry_loop());
         tasks.spawn(self.clone().leader_balance_loop());
-        tasks.spawn(self.clone().full_disk_loop());
+        tasks.spawn(self.clone().abdication_loop());
+        tasks.spawn(self.clone().status_loop());
     }
 
     /// Fills the address book with the nodes known at bootstrap or join. These are the only

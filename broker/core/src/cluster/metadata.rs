@@ -3,6 +3,7 @@
 //! Applying a command is deterministic. Choices that depend on liveness are made before it is
 //! proposed.
 
+pub(super) mod balance;
 mod checks;
 pub(super) mod epoch_floors;
 mod group_configs;
@@ -29,6 +30,7 @@ use litemap::LiteMap;
 use prost::Message;
 use tokio::sync::watch;
 
+use super::metadata::balance::{BALANCE_LEVEL, Balance};
 use super::metadata::epoch_floors::EpochFloors;
 use super::metadata::log_history::{LOG_HISTORY_LEVEL, LogHistory};
 use super::placement::throttle::ReplicationRates;
@@ -55,9 +57,6 @@ pub(crate) use recovery::RECOVERY_LEVEL;
 pub(crate) use rejected_topics::REJECTED_TOPICS_LEVEL;
 pub(crate) use requests::REQUEST_EXPIRED;
 use requests::Requests;
-
-/// Maximum number of voters in the metadata group. Further nodes are learners.
-const VOTERS_MAX: usize = 5;
 
 /// The applied state. Cheap to clone: large collections are shared, and a command copies only what
 /// it changes.
@@ -95,6 +94,7 @@ pub(crate) struct Metadata {
     pub(crate) group_configs: SharedMap<String, GroupConfig>,
     pub(crate) cluster_config: ClusterConfig,
     pub(crate) replication_rates: ReplicationRates,
+    pub(crate) balance: Balance,
     pub(crate) requests: Requests,
     /// Log index of the last applied command plus `id_floor`, so that a recovery never lowers it. A
     /// snapshot's index may be higher, because not every entry is a command.
@@ -117,6 +117,10 @@ impl Metadata {
             let node = state.new_node(member.node_id, member);
             state.nodes.insert(member.node_id, node);
         }
+        if state.feature_level >= BALANCE_LEVEL {
+            state.balance.is_on = true;
+            state.choose_founding_voters();
+        }
         state
     }
 
@@ -132,7 +136,7 @@ impl Metadata {
         if let Err(error) = self.check_topic_owner(command) {
             return outcome(Err(error));
         }
-        let limits = command.limits.as_ref();
+        let (limits, now_ms) = (command.limits.as_ref(), command.time_ms.unwrap_or_default());
         match &command.command {
             Some(Command::CreateTopic(create)) => self.create_topic(create, command),
             Some(Command::RejectTopic(reject)) => self.reject_topic(index, &reject.name),
@@ -145,7 +149,17 @@ impl Metadata {
                 MetadataOutcome { first_producer_id, ..MetadataOutcome::default() }
             }
             Some(Command::ReassignPartition(reassign)) => self.reassign(reassign),
-            Some(Command::FinishReassignment(finish)) => self.finish_reassignment(finish),
+            Some(Command::FinishReassignment(finish)) => self.finish_reassignment(finish, now_ms),
+            Some(Command::ReassignPartitions(batch)) => self.reassign_all(batch, now_ms),
+            Some(Command::SetMaintenance(change)) => self.set_maintenance(change, now_ms),
+            Some(Command::SetBalancing(is_on)) => {
+                self.balance.is_on = *is_on;
+                MetadataOutcome::default()
+            }
+            Some(Command::SetVoters(voters)) => {
+                self.balance.voters = voters.node_ids.iter().copied().collect();
+                MetadataOutcome::default()
+            }
             Some(Command::JoinNode(join)) => self.join_node(join),
             Some(Command::AdmitNode(admit)) => self.admit_node(admit.node_id),
             Some(Command::DrainNode(drain)) => self.drain_node(drain.node_id),
@@ -186,8 +200,7 @@ impl Metadata {
                         "this version does not support the change",
                     );
                 };
-                let (index, time_ms) = (self.id_floor + index, command.time_ms.unwrap_or_default());
-                self.tiering.ownership_mut().apply(change, index, time_ms);
+                self.tiering.ownership_mut().apply(change, self.id_floor + index, now_ms);
                 MetadataOutcome::default()
             }
             Some(Command::ForgetTopics(forget)) => {
@@ -263,6 +276,9 @@ impl Metadata {
             for node in &placement.nodes {
                 replicas.push((self.next_replica_id, *node));
                 self.next_replica_id += 1;
+            }
+            if placement.is_pinned && self.feature_level >= BALANCE_LEVEL {
+                self.balance.pin(group);
             }
             partitions.push(PartitionView { group, replicas, ..PartitionView::default() });
         }
@@ -348,6 +364,7 @@ impl Metadata {
             }
             for partition in &topic.partitions {
                 self.desired_replicas.remove(&partition.group);
+                self.balance.forget_partition(partition.group);
             }
             self.tiering.topic_deleted(topic, command.time_ms.unwrap_or_default());
             self.mirrors.by_topic.remove(&delete.name);
@@ -438,10 +455,17 @@ impl Metadata {
         self.next_replica_id = next_replica_id;
         self.topics.replace_partition(partition);
         self.record_desired_replicas(reassign);
+        if self.feature_level >= BALANCE_LEVEL {
+            self.balance.move_started(reassign);
+        }
         MetadataOutcome::default()
     }
 
-    fn finish_reassignment(&mut self, finish: &internal::FinishReassignment) -> MetadataOutcome {
+    fn finish_reassignment(
+        &mut self,
+        finish: &internal::FinishReassignment,
+        now_ms: i64,
+    ) -> MetadataOutcome {
         let Some(mut partition) = self.topics.partition(finish.group_id).cloned() else {
             return unknown_group(finish.group_id);
         };
@@ -454,6 +478,11 @@ impl Metadata {
         }
         let before =
             std::mem::replace(&mut partition.replicas, std::mem::take(&mut partition.target));
+        let left = before
+            .iter()
+            .map(|(_, node)| *node)
+            .filter(|node| !partition.target_nodes().any(|it| it == *node));
+        self.balance.move_finished(partition.group, left, now_ms);
         let leaving = std::mem::take(&mut partition.leaving);
         let is_kept = |id: &ReplicaId| partition.replicas.iter().any(|(kept, _)| kept == id);
         let removed_ids =
@@ -521,6 +550,7 @@ impl Metadata {
             group_configs: group_configs::to_image(&self.group_configs),
             cluster_configs: self.cluster_config.to_image(),
             replication_rates: self.replication_rates.to_image(),
+            balance: (self.feature_level >= BALANCE_LEVEL).then(|| self.balance.to_image()),
             requests: self.requests.to_image(),
             rejected_topics: self.rejected_topics.iter().cloned().collect(),
         }
@@ -561,6 +591,7 @@ impl Metadata {
             group_configs: group_configs::from_image(image.group_configs),
             cluster_config: ClusterConfig::from_image(image.cluster_configs),
             replication_rates: ReplicationRates::from_image(image.replication_rates),
+            balance: image.balance.map(Balance::from_image).unwrap_or_default(),
             requests: image.requests.map(Requests::from_image).unwrap_or_default(),
             applied_index: image.applied_index,
         }
@@ -723,7 +754,10 @@ mod tests {
         Command::CreateTopic(internal::CreateTopic {
             name: name.into(),
             id: id.into(),
-            placements: vec![internal::PartitionPlacement { nodes: nodes.to_vec() }],
+            placements: vec![internal::PartitionPlacement {
+                nodes: nodes.to_vec(),
+                is_pinned: false,
+            }],
             ..Default::default()
         })
     }
@@ -795,7 +829,7 @@ mod tests {
             node_ids: nodes.to_vec(),
             replace_node_ids: replace.to_vec(),
             reassignments,
-            desired_replicas: 0,
+            ..Default::default()
         })
     }
 
@@ -836,7 +870,10 @@ mod tests {
                 id: "id-1".into(),
                 partitions: 1,
                 placements: vec![
-                    internal::PartitionPlacement { nodes: nodes.to_vec() };
+                    internal::PartitionPlacement {
+                        nodes: nodes.to_vec(),
+                        is_pinned: false
+                    };
                     nodes.len()
                 ],
             })

@@ -6,6 +6,7 @@
 
 mod events;
 mod fan_out;
+mod figures;
 mod file_demand;
 pub mod forwarding;
 mod lifecycle;
@@ -19,6 +20,7 @@ mod out_of_service;
 pub mod peer;
 mod peers;
 mod placement;
+mod planner;
 mod proposals;
 mod readiness;
 mod reconcile;
@@ -29,6 +31,8 @@ mod remote_reads;
 mod saved_message;
 mod settings;
 mod shutdown;
+#[cfg(test)]
+mod simulation;
 mod startup_sync;
 #[cfg(feature = "test-util")]
 mod test_access;
@@ -43,14 +47,15 @@ pub use membership::bootstrap::FEATURE_LEVEL;
 pub use membership::rollback_timer::FINALIZE_AFTER_MS;
 pub use metadata::{removed_message, was_removed};
 pub use node::Node;
-pub use node_health::{Silence, WrongDirectory};
-pub use options::NodeExtensions;
+pub use node_health::{AddressProbes, NodeReports, Silence, WrongDirectory};
+pub use options::{BalancePolicy, NodeExtensions};
 pub use options::{NodeConfig, NodeDeps, StartError};
 pub use peers::in_sync::ReplicaStates;
 pub use placement::balance::PlannedMove;
 pub use placement::replication::{
     CONCURRENT_PROPOSALS_MAX, FAULT_TOLERANT_REPLICAS, ReassignError, ReplicaSet,
 };
+pub use placement::report::{BalanceReport, Obstacle, Urgency};
 pub use placement::throttle::{RATE_KEYS, ReplicationRates};
 pub use proposals::commands::{check_partitions, command};
 pub use proposals::dry_run::DryRun;

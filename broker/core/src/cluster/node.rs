@@ -18,11 +18,14 @@ use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
 use super::membership::rollback_timer::RollbackTimer;
 use super::metadata::Metadata;
-use super::options::{NodeConfig, NodeDeps};
+use super::options::{BalancePolicy, NodeConfig, NodeDeps};
 use super::peers::Peers;
 use super::peers::addresses::AddressBook;
 use super::peers::in_sync::Announcements;
 use super::peers::leadership::Leadership;
+use super::peers::status_board::StatusBoard;
+use super::placement::loads::Surveys;
+use super::placement::report::ReportCache;
 use super::placement::throttle::Shaper;
 use super::readiness::Readiness;
 use super::recovery::fences::Fences;
@@ -47,6 +50,10 @@ pub(super) struct Inner {
     pub(super) confirmation: Confirmation,
     pub(super) replicas: LocalReplicas,
     pub(super) peers: Peers,
+    pub(super) statuses: StatusBoard,
+    pub(super) balance_policy: BalancePolicy,
+    pub(super) surveys: Surveys,
+    pub(super) balance_report: ReportCache,
     pub(super) leadership: Arc<Leadership>,
     pub(super) announcements: Announcements,
     pub(super) shaper: Arc<Shaper>,

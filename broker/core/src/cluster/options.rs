@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_storage::{Disk, StorageError};
 
@@ -67,10 +68,41 @@ pub struct NodeConfig {
     pub auth_is_on: bool,
 }
 
+/// The settings of automatic balancing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BalancePolicy {
+    /// How long a node is down before its replicas are rebuilt elsewhere (`cluster.replace_after_ms`).
+    pub replace_after: Duration,
+    /// Interval between plans (`cluster.balance_check_ms`).
+    pub check_interval: Duration,
+    /// What each node sends, and receives, for new replicas at most; 0 is no limit
+    /// (`cluster.move_bytes_per_second`).
+    pub move_bytes_per_s: u64,
+}
+
+impl BalancePolicy {
+    /// Longer than a reboot, or than moving a pod with its volume.
+    pub const REPLACE_AFTER_MS: u64 = 15 * 60_000;
+    pub const CHECK_MS: u64 = 60_000;
+    /// About half of a gigabit link, and of what a general-purpose cloud disk writes.
+    pub const MOVE_BYTES_PER_S: u64 = 64 << 20;
+}
+
+impl Default for BalancePolicy {
+    fn default() -> Self {
+        Self {
+            replace_after: Duration::from_millis(Self::REPLACE_AFTER_MS),
+            check_interval: Duration::from_millis(Self::CHECK_MS),
+            move_bytes_per_s: Self::MOVE_BYTES_PER_S,
+        }
+    }
+}
+
 /// The settings and dependencies that the public [`NodeConfig`] and [`NodeDeps`] cannot gain
 /// without breaking their API.
 pub struct NodeExtensions {
     pub confirmation: ConfirmationPolicy,
+    pub balance: BalancePolicy,
     /// The length of the rollback window after an upgrade.
     pub finalize_after_ms: u64,
     /// The number of replicas that internal topics grow to.

@@ -424,6 +424,10 @@ pub trait PeerStreams: Send + Sync + 'static {
     fn set_streams_per_peer(&self, _count: usize) {}
     /// Sets the peers to keep streams to, by id and internal address. Called whenever they change.
     fn set_peers(&self, peers: Vec<(NodeId, String)>);
+    /// Returns the peers that this node reaches only through another node, sorted by id.
+    fn relayed_peers(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
     /// Closes all streams.
     fn close(&self);
 }

@@ -6,6 +6,10 @@ pub(super) mod foreign_clusters;
 pub(super) mod in_sync;
 pub(super) mod leadership;
 pub(super) mod search;
+mod silent_links;
+pub(super) mod status_board;
+pub(super) mod status_reports;
+pub(super) mod statuses;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

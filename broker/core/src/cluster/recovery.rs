@@ -320,7 +320,11 @@ impl Node {
     ) -> Result<ReplicaId, BrokerError> {
         let group = partition.group;
         let metadata = self.metadata();
-        let alive = self.eligible_nodes(&metadata).alive;
+        let alive: Vec<NodeId> = metadata
+            .active_nodes()
+            .map(|node| node.id)
+            .filter(|node| self.is_alive(*node))
+            .collect();
         let holders = partition.target_nodes().chain(alive.iter().copied());
         let replicas_min = metadata.replicas_min(partition, self.inner.internal_replication_factor);
         let replicas = partition.target_nodes().count();
@@ -341,6 +345,7 @@ impl Node {
             } else {
                 0
             },
+            cause: None,
         };
         self.propose_command(command(Command::ReassignPartition(reassign))).await?;
         let metadata = self.metadata();

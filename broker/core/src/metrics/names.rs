@@ -1,6 +1,7 @@
 //! Per-topic and per-group series, with bounded cardinality and escaped labels. Callers cache their
 //! counter handles, so the hot path takes no lock.
 
+use std::cmp::Reverse;
 use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -13,6 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
+use super::compact::{OwnSeries, RETURNED_SUFFIX};
 use super::{Metrics, gauge_value};
 
 /// The default maximum number of topics that get their own series. The same limit applies to
@@ -21,6 +23,10 @@ pub const SERIES_MAX: u32 = 10_000;
 
 /// The label that aggregates everything over the limit, and any topic or group with this name.
 pub(super) const OTHER: &str = "other";
+
+/// From this lag on, a group has priority for a series in compact metrics. It is well below the
+/// threshold of the alert, which needs the group's history.
+const FAR_BEHIND_SECONDS: f64 = 60.0;
 
 /// A label value that is escaped when encoded, because the names of groups and transactions may
 /// contain quotes and backslashes.
@@ -118,7 +124,12 @@ impl TopicSeries {
     }
 
     /// Adds the series of topics and of these groups to a scrape.
-    pub(super) fn register(&self, registry: &mut Registry, lags: &[GroupLag]) {
+    pub(super) fn register(
+        &self,
+        registry: &mut Registry,
+        lags: &[GroupLag],
+        own: Option<&OwnSeries>,
+    ) {
         let produced = Family::<TopicLabels, Counter>::default();
         let fetched = Family::<TopicLabels, Counter>::default();
         let by_name = self.by_name.lock();
@@ -145,7 +156,8 @@ impl TopicSeries {
             fetched,
         );
         let without_offset = self.partitions_without_offset.lock();
-        let exceeds_limit = lags.len().max(without_offset.len()) > self.series_max;
+        let exceeds_limit = lags.len().max(without_offset.len()) > self.series_max
+            || own.is_some_and(|own| own.is_partial);
         registry.register(
             "group_partitions_without_offset",
             "Partitions in which a group's lag is unknown, because it has not committed an offset",
@@ -156,7 +168,7 @@ impl TopicSeries {
             "Records that a group cannot read until an open transaction ends",
             group_gauges(&self.held_back_records.lock(), self.series_max),
         );
-        register_lags(registry, &limit_lags(lags, self.series_max));
+        register_lags(registry, &limit_lags(lags, self.series_max, own.is_some()));
         let summed = Gauge::<i64>::default();
         summed.set(i64::from(has_overflow || exceeds_limit));
         registry.register(
@@ -203,16 +215,28 @@ fn group_gauges(counts: &[(GroupLabels, u64)], series_max: usize) -> Family<Grou
     gauges
 }
 
-/// Keeps the largest lags, and sums the others.
-fn limit_lags(lags: &[GroupLag], series_max: usize) -> Vec<GroupLag> {
+/// Returns a lag's age, unless its group only records which dead letters were returned.
+fn age_of(lag: &GroupLag) -> Option<f64> {
+    lag.seconds.filter(|_| !lag.group.ends_with(RETURNED_SUFFIX))
+}
+
+/// Keeps the largest lags, and sums the others. Compact metrics keep few, and so must not change
+/// them with every scrape: they keep the groups that are far behind, and then the first by name.
+fn limit_lags(lags: &[GroupLag], series_max: usize, is_compact: bool) -> Vec<GroupLag> {
     let mut kept = lags.to_vec();
     if kept.len() <= series_max {
         return kept;
     }
     let is_other = |lag: &GroupLag| lag.group == OTHER && lag.topic == OTHER;
-    kept.sort_by_key(|lag| (is_other(lag), std::cmp::Reverse(lag.records)));
+    if is_compact {
+        let is_far_behind = |lag: &GroupLag| age_of(lag).is_some_and(|it| it >= FAR_BEHIND_SECONDS);
+        kept.sort_by(|a, b| (&a.group, &a.topic).cmp(&(&b.group, &b.topic)));
+        kept.sort_by_key(|lag| (is_other(lag), !is_far_behind(lag)));
+    } else {
+        kept.sort_by_key(|lag| (is_other(lag), Reverse(lag.records)));
+    }
     let overflow = kept.split_off(series_max);
-    let oldest = overflow.iter().filter_map(|lag| lag.seconds).reduce(f64::max);
+    let oldest = overflow.iter().filter_map(age_of).reduce(f64::max);
     kept.push(GroupLag {
         group: OTHER.to_owned(),
         topic: OTHER.to_owned(),

@@ -4,6 +4,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
+use super::compact::OwnSeries;
 use super::{Metrics, PartitionLabels, gauge_value};
 
 /// The values at scrape time.
@@ -16,7 +17,7 @@ pub struct PartitionFigures {
 }
 
 impl PartitionFigures {
-    pub(super) fn register(&self, registry: &mut Registry) {
+    pub(super) fn register(&self, registry: &mut Registry, own: Option<&OwnSeries>) {
         let missing = Gauge::<i64>::default();
         missing.set(gauge_value(self.missing_replicas));
         registry.register(
@@ -25,8 +26,12 @@ impl PartitionFigures {
             missing,
         );
         let letters = Family::<PartitionLabels, Gauge>::default();
-        for (topic, partition, count) in self.dead_letters.iter().cloned() {
-            letters.get_or_create(&PartitionLabels { topic, partition }).set(gauge_value(count));
+        for (topic, partition, count) in &self.dead_letters {
+            let labels = match own {
+                Some(own) => PartitionLabels::of_topic(own.topic(topic)),
+                None => PartitionLabels::of(topic, *partition),
+            };
+            letters.get_or_create(&labels).inc_by(gauge_value(*count));
         }
         registry.register(
             "partition_dead_letters",

@@ -12,6 +12,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
+use super::compact::OwnSeries;
 use super::names::{EscapedLabel, OTHER};
 use super::{Metrics, OutcomeLabels, gauge_value};
 
@@ -72,13 +73,19 @@ impl QueueSeries {
     }
 
     /// Adds the latest figures to a scrape, with series for at most `queues_max` queues.
-    pub(super) fn register_figures(&self, registry: &mut Registry, queues_max: usize) {
+    pub(super) fn register_figures(
+        &self,
+        registry: &mut Registry,
+        queues_max: usize,
+        own: Option<&OwnSeries>,
+    ) {
         let [messages, failed, partitions] =
             [(); 3].map(|()| Family::<StateLabels, Gauge>::default());
         let filtered = Family::<QueueLabels, Gauge>::default();
         let ages = Family::<QueueLabels, Gauge<f64, AtomicU64>>::default();
         for (index, figures) in self.figures.lock().iter().enumerate() {
-            let name = if index < queues_max { figures.queue.as_str() } else { OTHER };
+            let is_named = own.map_or(index < queues_max, |own| own.has_queue(&figures.queue));
+            let name = if is_named { figures.queue.as_str() } else { OTHER };
             let queue = || EscapedLabel(name.to_owned());
             let add = |family: &Family<StateLabels, Gauge>, state, value| {
                 let labels = StateLabels { queue: queue(), state };
@@ -98,7 +105,12 @@ impl QueueSeries {
                 .get_or_create(&QueueLabels { queue: queue() })
                 .inc_by(gauge_value(figures.filtered));
             let age = ages.get_or_create(&QueueLabels { queue: queue() });
-            age.set(age.get().max(figures.oldest_age.as_secs_f64()));
+            // The alert on the age ignores a queue that is paused or has nothing ready, and cannot
+            // tell that from the sums.
+            let is_paused = figures.states.contains(&v1::QueuePartitionState::Paused);
+            if is_named || (counts.ready > 0 && !is_paused) {
+                age.set(age.get().max(figures.oldest_age.as_secs_f64()));
+            }
         }
         registry.register(
             "queue_messages",
@@ -157,12 +169,13 @@ mod tests {
     #[test]
     fn names_are_escaped_and_queues_over_the_limit_are_summed() {
         let metrics = Metrics::with_series_max(1);
-        let figures = [("\"g:t", 1), ("b", 2), ("c", 3)].map(|(name, stuck)| QueueFigures {
-            queue: name.to_owned(),
-            counts: v1::QueueCounts { stuck, ..Default::default() },
-            oldest_age: Duration::from_secs(10 - stuck),
-            ..Default::default()
-        });
+        let figures =
+            [("\"g:t", 1), ("idle", 0), ("b", 2), ("c", 3)].map(|(name, stuck)| QueueFigures {
+                queue: name.to_owned(),
+                counts: v1::QueueCounts { stuck, ready: stuck, ..Default::default() },
+                oldest_age: Duration::from_secs(10 - stuck),
+                ..Default::default()
+            });
         metrics.set_queue_figures(figures.into());
         let page = metrics.render(&ScrapeFigures::default());
         for line in [

@@ -1,17 +1,20 @@
 //! The series of the node and its replicas that are read at scrape time.
 
+use std::collections::HashMap;
+
 use highwater_storage::DiskSpace;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::{PREFIX, PartitionLabels, ReplicaFigures, ScrapeFigures, gauge_value};
+use super::compact::OwnSeries;
+use super::{PREFIX, PartitionLabels, ReplicaFigures, ScrapeFigures, count_gauge, gauge_value};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct FollowerLabels {
     topic: String,
-    partition: u32,
+    partition: Option<u32>,
     node: u64,
 }
 
@@ -33,7 +36,7 @@ struct ReplicaGauges {
 
 impl ReplicaGauges {
     fn set(&self, replica: &ReplicaFigures) {
-        let labels = PartitionLabels { topic: replica.topic.clone(), partition: replica.partition };
+        let labels = PartitionLabels::of(&replica.topic, replica.partition);
         let set = |family: &Family<PartitionLabels, Gauge>, value: i64| {
             family.get_or_create(&labels).set(value);
         };
@@ -53,9 +56,37 @@ impl ReplicaGauges {
             set(&self.in_sync, gauge_value(in_sync as u64));
         }
         for &(node, entries) in &replica.follower_lag_entries {
-            let labels =
-                FollowerLabels { topic: replica.topic.clone(), partition: replica.partition, node };
+            let (topic, partition) = (replica.topic.clone(), Some(replica.partition));
+            let labels = FollowerLabels { topic, partition, node };
             self.follower_lag.get_or_create(&labels).set(gauge_value(entries));
+        }
+    }
+
+    /// Sets one series for all local replicas of a topic, or of the topics that share a label.
+    fn set_combined(&self, topic: &str, replicas: &[&ReplicaFigures]) {
+        let labels = PartitionLabels::of_topic(topic);
+        let set = |family: &Family<PartitionLabels, Gauge>, value: u64| {
+            family.get_or_create(&labels).set(gauge_value(value));
+        };
+        // A sum over leaders can be added up across the nodes.
+        let led = || replicas.iter().filter(|replica| replica.is_leader);
+        set(&self.leader, led().count() as u64);
+        set(&self.high_watermark, led().map(|it| it.high_watermark).fold(0, u64::saturating_add));
+        set(&self.log_bytes, led().map(|it| it.size_bytes).sum());
+        set(&self.quarantined, replicas.iter().filter(|it| it.is_quarantined).count() as u64);
+        // Without the first election, so that a new partition does not look like a new leader.
+        let later_epochs = replicas.iter().map(|it| it.leader_epoch.saturating_sub(1));
+        set(&self.leader_epoch, later_epochs.fold(0, u64::saturating_add));
+        let safety = |&(all, in_sync): &(usize, usize)| (spare(all, in_sync), in_sync >= all);
+        if let Some((all, in_sync)) = led().filter_map(|it| it.replicas).min_by_key(safety) {
+            set(&self.replicas, all as u64);
+            set(&self.in_sync, in_sync as u64);
+        }
+        // Not by topic, because the pairs of topic and node are too many.
+        for &(node, entries) in led().flat_map(|it| &it.follower_lag_entries) {
+            let labels = FollowerLabels { topic: String::new(), partition: None, node };
+            let largest = self.follower_lag.get_or_create(&labels);
+            largest.set(largest.get().max(gauge_value(entries)));
         }
     }
 
@@ -109,7 +140,12 @@ impl ReplicaGauges {
     }
 }
 
-pub(super) fn scrape_registry(figures: &ScrapeFigures) -> Registry {
+/// Returns how many more replicas a partition can lose, and still commit.
+fn spare(replicas: usize, in_sync: usize) -> i64 {
+    gauge_value(in_sync as u64) - gauge_value(replicas as u64 / 2 + 1)
+}
+
+pub(super) fn scrape_registry(figures: &ScrapeFigures, own: Option<&OwnSeries>) -> Registry {
     let mut registry = Registry::with_prefix(PREFIX);
     let single = |value: i64| {
         let gauge = Gauge::<i64>::default();
@@ -117,7 +153,6 @@ pub(super) fn scrape_registry(figures: &ScrapeFigures) -> Registry {
         gauge
     };
     let leaders = figures.replicas.iter().filter(|replica| replica.is_leader).count();
-    let count = |n: usize| single(i64::try_from(n).unwrap_or(i64::MAX));
     registry.register("ready", "1 while the node serves", single(i64::from(figures.ready)));
     registry.register("nodes", "Nodes of the cluster", single(gauge_value(figures.nodes)));
     registry.register(
@@ -128,10 +163,22 @@ pub(super) fn scrape_registry(figures: &ScrapeFigures) -> Registry {
     registry.register(
         "service_instances",
         "Instances of services in the registry, as this node knows it",
-        count(figures.service_instances),
+        count_gauge(figures.service_instances),
     );
-    registry.register("replicas", "Replicas on this node", count(figures.replicas.len()));
-    registry.register("leaders", "Replicas on this node that lead", count(leaders));
+    registry.register("replicas", "Replicas on this node", count_gauge(figures.replicas.len()));
+    registry.register("leaders", "Replicas on this node that lead", count_gauge(leaders));
+    let led = figures.replicas.iter().filter_map(|replica| replica.replicas);
+    let under_replicated = led.filter(|(all, in_sync)| in_sync < all);
+    registry.register(
+        "partitions_under_replicated",
+        "Partitions led here with a replica that is not in sync",
+        count_gauge(under_replicated.clone().count()),
+    );
+    registry.register(
+        "partitions_without_spare",
+        "Those of them that one more failure would stop",
+        count_gauge(under_replicated.filter(|&(all, in_sync)| spare(all, in_sync) <= 0).count()),
+    );
     if let Some(DiskSpace { free_bytes, total_bytes }) = figures.disk {
         let (free, total) = (single(gauge_value(free_bytes)), single(gauge_value(total_bytes)));
         registry.register(
@@ -147,7 +194,15 @@ pub(super) fn scrape_registry(figures: &ScrapeFigures) -> Registry {
         single(i64::from(!figures.is_disk_full)),
     );
     let gauges = ReplicaGauges::default();
-    figures.replicas.iter().for_each(|replica| gauges.set(replica));
+    if let Some(own) = own {
+        let mut by_label: HashMap<&str, Vec<&ReplicaFigures>> = HashMap::new();
+        for replica in &figures.replicas {
+            by_label.entry(own.topic(&replica.topic)).or_default().push(replica);
+        }
+        by_label.iter().for_each(|(topic, replicas)| gauges.set_combined(topic, replicas));
+    } else {
+        figures.replicas.iter().for_each(|replica| gauges.set(replica));
+    }
     gauges.register(&mut registry);
     registry
 }

@@ -602,6 +602,11 @@ impl Engine {
         self.inner.workers.iter().map(|worker| worker.ticks.load(Ordering::Relaxed)).collect()
     }
 
+    /// Returns, for each worker, a number that identifies the sync that it is running.
+    pub(crate) fn running_syncs(&self) -> impl Iterator<Item = Option<u64>> {
+        self.inner.workers.iter().map(|worker| worker.syncer.running())
+    }
+
     /// Reports that messages to `node` are not being delivered.
     pub fn unreachable(&self, node: u64) {
         for worker in &self.inner.workers {

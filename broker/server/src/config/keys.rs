@@ -22,7 +22,7 @@ use super::{
     SchedulesSection, SchemasSection, StorageSection, TlsSection, TopicsSection, TracesSection,
     TransactionsSection, WebOptions, WebSection, schemas, traces, web,
 };
-use crate::cluster::{ConfirmationPolicy, FINALIZE_AFTER_MS, WORKERS_MAX};
+use crate::cluster::{BalancePolicy, ConfirmationPolicy, FINALIZE_AFTER_MS, WORKERS_MAX};
 use crate::metrics::SERIES_MAX;
 use crate::net::url::redacted;
 
@@ -60,16 +60,16 @@ macro_rules! number {
 }
 
 macro_rules! switch {
-    ($name:literal, $section:ident.$field:ident) => {
+    ($name:literal, $($field:ident).+) => {
         Key {
             name: $name,
             values: "true or false",
             set: |config, text| {
-                config.$section.$field =
+                config.$($field).+ =
                     text.trim().parse().map_err(|_| "expected true or false".to_owned())?;
                 Ok(())
             },
-            get: |config| config.$section.$field.to_string(),
+            get: |config| config.$($field).+.to_string(),
         }
     };
 }
@@ -373,6 +373,9 @@ pub(super) const KEYS: &[Key] = &[
     number!("cluster.moves_max", cluster.moves_max, 1..=1_000),
     number!("cluster.leader_balance_ms", cluster.leader_balance_ms, 0..=86_400_000),
     number!("cluster.finalize_after_ms", cluster_finalize_after_ms, 0..=3_153_600_000_000),
+    number!("cluster.replace_after_ms", cluster_replace_after_ms, 1_000..=3_153_600_000_000),
+    number!("cluster.balance_check_ms", cluster_balance_check_ms, 100..=86_400_000),
+    number!("cluster.move_bytes_per_second", cluster_move_bytes_per_second, 0..=u64::MAX),
     switch!("cluster.replace_damaged", cluster.replace_damaged),
     number!("topics.default_replication_factor", topics.default_replication_factor, 1..=9),
     number!("topics.default_partitions", topics.default_partitions, 1..=10_000),
@@ -422,7 +425,11 @@ pub(super) const KEYS: &[Key] = &[
     number!("limits.subscribe_partitions", limits.subscribe_partitions, 1..=100_000),
     number!("limits.topics", limits.topics, 1..=1_000_000),
     number!("limits.partitions", limits.partitions, 1..=10_000_000),
-    number!("metrics.series_max", metrics.series_max, 1..=1_000_000),
+    switch!("metrics.compact", metrics_compact),
+    Key {
+        get: |config| config.series_max().to_string(),
+        ..number!("metrics.series_max", metrics.series_max, 1..=1_000_000)
+    },
     Key {
         name: "traces.otlp",
         values: "an http:// or https:// address, or empty",
@@ -574,6 +581,10 @@ pub(super) fn defaults() -> Config {
         node_workers: None,
         node_shutdown_delay_ms: 0,
         cluster_finalize_after_ms: FINALIZE_AFTER_MS,
+        cluster_replace_after_ms: BalancePolicy::REPLACE_AFTER_MS,
+        cluster_balance_check_ms: BalancePolicy::CHECK_MS,
+        cluster_move_bytes_per_second: BalancePolicy::MOVE_BYTES_PER_S,
+        metrics_compact: false,
         auth_metadata_age_ms_max: ConfirmationPolicy::AGE_MS_MAX,
         traces_headers: http::HeaderMap::new(),
         origins: LiteMap::new(),

@@ -35,7 +35,7 @@ pub(crate) use resolver::CachingResolver;
 pub(crate) use serving::{run_http, serve_each};
 pub use tls::certificate_warnings;
 pub(crate) use tls::{Certificates, NodeTls, TLS_ALERT_RECORD, TlsFileError, source_connector};
-pub(crate) use wire::PlainOrTls;
+pub(crate) use wire::{PlainOrTls, certified_node};
 
 use tokio::sync::watch;
 

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
+use tokio_rustls::rustls::CommonState;
 
 use super::tls::{node_of, user_of};
 use crate::cluster::NodeId;
@@ -26,20 +27,22 @@ impl PlainOrTls {
     /// human-readable.
     pub(crate) fn node(&self) -> Result<Option<NodeId>, String> {
         let Self::Tls(stream) = self else { return Ok(None) };
-        let (_, state) = stream.get_ref();
-        let certificate = state.peer_certificates().and_then(|chain| chain.first());
-        let certificate = certificate.ok_or("the peer presented no certificate")?;
-        node_of(certificate).map(Some).map_err(|why| format!("its certificate {why}"))
+        certified_node(stream.get_ref().1).map(Some)
     }
-}
 
-impl PlainOrTls {
     /// Returns the user in the peer's verified certificate.
     pub(crate) fn user(&self) -> Option<Arc<str>> {
         let Self::Tls(stream) = self else { return None };
         let (_, state) = stream.get_ref();
         user_of(state.peer_certificates()?.first()?).map(Arc::from)
     }
+}
+
+/// Returns the node ID in the peer's verified certificate. The error is human-readable.
+pub(crate) fn certified_node(session: &CommonState) -> Result<NodeId, String> {
+    let certificate = session.peer_certificates().and_then(|chain| chain.first());
+    let certificate = certificate.ok_or("the peer presented no certificate")?;
+    node_of(certificate).map_err(|why| format!("its certificate {why}"))
 }
 
 impl AsyncRead for PlainOrTls {

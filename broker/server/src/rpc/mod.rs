@@ -7,6 +7,7 @@ mod access;
 mod acls;
 mod ask;
 mod backup;
+mod balance;
 mod calls;
 mod clusters;
 mod consume;
@@ -162,6 +163,7 @@ pub(crate) struct Servers {
     closing: watch::Receiver<bool>,
     tls: Certificates,
     copy_guard: Arc<CopyGuard>,
+    dialer: Dialer,
 }
 
 impl Servers {
@@ -172,6 +174,7 @@ impl Servers {
         connections: Arc<ConnectionLimiter>,
         tls: Certificates,
         copy_guard: Arc<CopyGuard>,
+        dialer: Dialer,
         closing: watch::Receiver<bool>,
     ) -> Self {
         let config = &service.config.limits;
@@ -197,7 +200,7 @@ impl Servers {
             handshake_log: LogThrottle::new(Arc::clone(&service.clock)),
         };
         let (is_serving, limits) = (watch::Sender::new(false), Arc::new(limits));
-        Self { service, limits, is_serving, closing, tls, copy_guard }
+        Self { service, limits, is_serving, closing, tls, copy_guard, dialer }
     }
 
     /// Returns the connection limits shared by all protocols.
@@ -240,6 +243,7 @@ impl Servers {
         backup::register_methods(&mut calls, &context);
         groups::register_methods(&mut calls, &context);
         clusters::register_methods(&mut calls, &context);
+        balance::register_methods(&mut calls, &context);
         access::register_methods(&mut calls, &context);
         acls::register_methods(&mut calls, &context);
         registry::register_methods(&mut calls, &context);
@@ -285,6 +289,7 @@ impl Servers {
             .register_methods(&mut calls);
         peers::RaftTransport::new(&self.service, closing).register_methods(&mut calls);
         peers::GrpcWorkLinks::new(&self).register_methods(&mut calls);
+        peers::RelayService::new(&self).register_methods(&mut calls);
         let handlers = self.node_handlers(calls.into_handler(Routes::default()), in_flight);
         let sockets = accept_nodes(socket, self.limits(), self.tls.nodes, HTTP2);
         let limits = Http2Limits::for_nodes(self.service.config.limits.streams_per_connection);

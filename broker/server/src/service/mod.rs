@@ -63,7 +63,7 @@ pub(crate) use self::authentication::sessions::NewSession;
 use self::authorizer::Authorizer;
 pub(crate) use self::authorizer::actions::Action;
 pub(crate) use self::authorizer::checks::PublishCache;
-pub(crate) use self::authorizer::topics::KAFKA_CALL;
+pub(crate) use self::authorizer::topics::{HIDDEN_TOPIC, KAFKA_CALL};
 use self::backup::BackupService;
 use self::cluster::ClusterService;
 pub(crate) use self::cluster::features::{FeatureUpdateError, Features};

@@ -10,9 +10,11 @@ use highwater_broker::replica::{PartitionHandle, PartitionStatus};
 use highwater_broker::{Broker, BrokerOptions, StartError};
 use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_proto::v1;
+use highwater_storage::DiskSpace;
 use highwater_testing::free_address;
 use tempfile::TempDir;
 
+use super::fixed_space::FixedSpaceDisk;
 use crate::clock::SettableClock;
 use crate::harness::*;
 
@@ -36,6 +38,8 @@ pub(crate) struct Nodes {
     /// The highest feature level that each node advertises.
     levels: Vec<u32>,
     clocks: Vec<Arc<SettableClock>>,
+    /// The space that each node's disk reports, if not the machine's.
+    spaces: Vec<Option<DiskSpace>>,
     configs: Vec<Config>,
     dirs: Vec<TempDir>,
 }
@@ -70,7 +74,8 @@ impl Nodes {
         let configs = dirs.iter().zip(&seeds).zip([2, 1, 3]).map(config).collect();
         let levels = vec![FEATURE_LEVEL; seeds.len()];
         let clocks = seeds.iter().map(|_| Arc::default()).collect();
-        Self { brokers: seeds.iter().map(|_| None).collect(), levels, clocks, configs, dirs }
+        let brokers = seeds.iter().map(|_| None).collect();
+        Self { brokers, levels, clocks, spaces: vec![None; seeds.len()], configs, dirs }
     }
 
     /// Starts three nodes and waits until they are ready.
@@ -91,6 +96,7 @@ impl Nodes {
         self.brokers.push(None);
         self.levels.push(FEATURE_LEVEL);
         self.clocks.push(Arc::default());
+        self.spaces.push(self.spaces[0]);
         self.configs.push(config);
         self.dirs.push(dir);
         self.brokers.len() - 1
@@ -99,10 +105,15 @@ impl Nodes {
     /// Adds a node with the next id and waits until it is ready. Returns its index.
     pub(crate) async fn join_extra_node(&mut self) -> usize {
         let index = self.prepare_extra_node();
-        self.run(index).await;
-        soon("joining", self.broker(index).wait_ready()).await;
-        assert_eq!(self.broker(index).node().id(), index as u64 + 1);
+        self.run_until_ready(index).await;
         index
+    }
+
+    /// Starts one node and waits until it is ready.
+    pub(crate) async fn run_until_ready(&mut self, index: usize) {
+        self.run(index).await;
+        soon("readiness", self.broker(index).wait_ready()).await;
+        assert_eq!(self.broker(index).node().id(), index as u64 + 1);
     }
 
     /// Starts the stopped nodes and waits until all are ready.
@@ -128,11 +139,14 @@ impl Nodes {
 
     pub(crate) async fn try_run(&mut self, index: usize) -> Result<(), StartError> {
         assert!(self.brokers[index].is_none(), "the node is already running");
-        let options = BrokerOptions {
+        let mut options = BrokerOptions {
             feature_level: self.levels[index],
             clock: self.clocks[index].clone(),
             ..BrokerOptions::default()
         };
+        if let Some(space) = self.spaces[index] {
+            options.disk = Arc::new(FixedSpaceDisk::new(space));
+        }
         let broker = Broker::start_with(self.configs[index].clone(), options).await?;
         self.brokers[index] = Some(broker);
         Ok(())
@@ -142,6 +156,11 @@ impl Nodes {
     /// version.
     pub(crate) fn set_level(&mut self, index: usize, level: u32) {
         self.levels[index] = level;
+    }
+
+    /// Sets the space that a node's disk reports from its next start.
+    pub(crate) fn set_space(&mut self, index: usize, space: DiskSpace) {
+        self.spaces[index] = Some(space);
     }
 
     pub(crate) fn clock(&self, index: usize) -> &SettableClock {
@@ -189,10 +208,20 @@ impl Nodes {
 
     /// Fetches all records of a topic's first partition through one node. Waits out a failover.
     pub(crate) async fn fetch_all(&self, index: usize, topic: &str) -> Vec<v1::FetchedRecord> {
+        self.fetch_partition(index, topic, 0).await
+    }
+
+    /// Fetches all records of a partition through one node. Waits out a failover.
+    pub(crate) async fn fetch_partition(
+        &self,
+        index: usize,
+        topic: &str,
+        partition: u32,
+    ) -> Vec<v1::FetchedRecord> {
         let (mut records, mut at) = (Vec::new(), start());
         let reading = async {
             loop {
-                let page = match self.clients(index).fetch(topic, 0, at).await {
+                let page = match self.clients(index).fetch(topic, partition, at).await {
                     Err(status) if is_failover(&reason(&status)) => {
                         tokio::time::sleep(RETRY_BACKOFF).await;
                         continue;

@@ -2,6 +2,8 @@
 
 use futures::StreamExt;
 use highwater_client::{Auth, Client, NewTopic, Right, Start, reason};
+use highwater_proto::v1::GetBalanceRequest;
+use highwater_proto::v1::balance_service_client::BalanceServiceClient;
 
 use super::tls::TestPki;
 use crate::harness::*;
@@ -54,7 +56,7 @@ async fn revoked_key_is_rejected_by_every_node_and_its_streams_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_counts_a_hidden_topic_without_naming_it() {
+async fn health_and_balance_count_a_hidden_topic_without_naming_it() {
     let pki = TestPki::new();
     let mut nodes = pki.start_three_nodes().await;
     let socket = nodes.config(0).node.data_dir.join("admin.sock");
@@ -79,4 +81,18 @@ async fn health_counts_a_hidden_topic_without_naming_it() {
         report.contains("of this node's (orders, (hidden))")
     };
     until("the unavailable topics", report).await;
+
+    // The move of the stopped node's partition stays in progress.
+    for partition in 0..3 {
+        admin.reassign_partition("salaries", partition, &[1, 2], &[]).await.unwrap();
+    }
+    let balance = || async {
+        let mut request = tonic::Request::new(GetBalanceRequest::default());
+        request.metadata_mut().insert("authorization", format!("Bearer {key}").parse().unwrap());
+        let mut service = BalanceServiceClient::new(nodes.clients(0).channel());
+        let report = format!("{:?}", service.get_balance(request).await);
+        assert!(!report.contains("salaries"), "{report}");
+        report.contains("(hidden)")
+    };
+    until("the hidden topic's moves", balance).await;
 }

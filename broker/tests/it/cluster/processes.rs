@@ -124,8 +124,12 @@ impl Process {
         self.signal("-CONT");
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.as_ref().expect("the node is running").id()
+    }
+
     fn signal(&self, signal: &str) {
-        let pid = self.child.as_ref().expect("the node is running").id();
+        let pid = self.pid();
         // The shell's own command, because minimal installations have no `kill` program.
         let kill = format!("kill {signal} {pid}");
         assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
@@ -145,7 +149,7 @@ impl Process {
 
     /// Returns the resident set size.
     pub(crate) fn resident_kib(&self) -> u64 {
-        let pid = self.child.as_ref().expect("the node is running").id();
+        let pid = self.pid();
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
         let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         resident.trim().trim_end_matches(" kB").parse().unwrap()

@@ -3,7 +3,7 @@
 
 mod indirect_flows;
 mod model;
-mod test_cluster;
+pub(super) mod test_cluster;
 
 use futures::StreamExt;
 use futures::future::join_all;

@@ -2,6 +2,8 @@
 
 mod modes;
 
+use std::path::PathBuf;
+
 use highwater_broker::StartError;
 use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_broker::config::Config;
@@ -35,6 +37,10 @@ impl TestPki {
     /// Issues the certificate of a node.
     pub(super) fn node(&self, id: u64) -> CertificateFiles {
         self.authority.issue(self.dir.path(), &format!("node-{id}"), &certs::node(id))
+    }
+
+    pub(super) fn ca_file(&self) -> PathBuf {
+        self.authority.file.clone()
     }
 
     pub(super) fn configure(&self, config: &mut Config, issued: &CertificateFiles) {

@@ -1,6 +1,7 @@
 //! Runs every request about topics and the cluster under each single-operation ACL.
 
 use highwater_proto::v1;
+use highwater_proto::v1::balance_service_client::BalanceServiceClient;
 use highwater_proto::v1::topic_service_plan_request::Change;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -109,6 +110,9 @@ const TABLE: &[Row] = &[
         calls: &[
             Call::GetHealth,
             Call::CheckHealthWithout,
+            Call::CheckRack,
+            Call::GetBalance,
+            Call::ListNodeStates,
             Call::ListServices,
             Call::WatchService,
             Call::KafkaDescribeLogDirs,
@@ -125,6 +129,9 @@ const TABLE: &[Row] = &[
             Call::AddNode,
             Call::RemoveNode,
             Call::Rebalance,
+            Call::SetBalance,
+            Call::CancelMoves,
+            Call::DrainNode,
             Call::RecoverPartition,
             Call::RecoverMetadata,
             Call::KafkaElectLeaders,
@@ -240,6 +247,12 @@ enum Call {
     Rebalance,
     RecoverPartition,
     RecoverMetadata,
+    GetBalance,
+    SetBalance,
+    CancelMoves,
+    DrainNode,
+    ListNodeStates,
+    CheckRack,
     KafkaMetadataByName,
     KafkaMetadataById,
     KafkaMetadataOfAll,
@@ -294,6 +307,9 @@ impl Call {
             return is_allowed;
         }
         if let Some(is_allowed) = self.by_console(user, topic, &new).await {
+            return is_allowed;
+        }
+        if let Some(is_allowed) = self.by_balance_service(user).await {
             return is_allowed;
         }
         match self.by_topic_service(user, topic, new).await {
@@ -355,6 +371,24 @@ impl Call {
                 let request = user.request(v1::TopicServiceDeleteRequest { name });
                 unless_denied(topics.delete(request).await).is_some()
             }
+            _ => return None,
+        })
+    }
+
+    async fn by_balance_service(self, user: &Session) -> Option<bool> {
+        fn empty<T: Default>(user: &Session) -> Request<T> {
+            user.request(T::default())
+        }
+        let mut balance = BalanceServiceClient::new(user.grpc.channel());
+        Some(match self {
+            Self::GetBalance => unless_denied(balance.get_balance(empty(user)).await).is_some(),
+            Self::SetBalance => unless_denied(balance.set_balance(empty(user)).await).is_some(),
+            Self::CancelMoves => unless_denied(balance.cancel_moves(empty(user)).await).is_some(),
+            Self::DrainNode => was_authorized(balance.drain_node(empty(user)).await),
+            Self::ListNodeStates => {
+                unless_denied(balance.list_node_states(empty(user)).await).is_some()
+            }
+            Self::CheckRack => was_authorized(balance.check_rack(empty(user)).await),
             _ => return None,
         })
     }

@@ -6,6 +6,7 @@ mod events;
 mod groups;
 mod manage;
 mod mirrors;
+mod nodes;
 mod queue_losses;
 mod queues;
 mod schemas;

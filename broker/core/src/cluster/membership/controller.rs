@@ -1,22 +1,24 @@
-//! Manages the metadata group's members, drains departing nodes, and adds missing replicas.
+//! Manages the metadata group's members, and starts the moves that repair and balance the cluster.
 //!
-//! The controller runs on the metadata leader. It is stateless, deriving each step from the
-//! metadata and the Raft configuration, so a new leader simply continues. Partition leaders execute
+//! The controller runs on the metadata leader. It derives each step from the metadata, the Raft
+//! configuration and the nodes' reports, so a new leader simply continues. Partition leaders execute
 //! the moves (`reassignment`).
 
-mod plan;
+pub(in crate::cluster) mod plan;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{
-    AdmitNode, DrainNode, GetFoundingStateRequest, NodeImage, RetireNode,
+    AdmitNode, DrainNode, GetFoundingStateRequest, MetadataVoterSet, NodeImage, RetireNode,
 };
 
-use self::plan::{Action, PlanInput, drain_target, draining_nodes, plan};
+use self::plan::{MemberAction, MoveQueue, member_action};
 use crate::cluster::metadata::{Metadata, MetadataTarget};
 use crate::cluster::node::Node;
-use crate::cluster::placement::{self, Loads};
+use crate::cluster::placement::ClusterState;
+use crate::cluster::placement::moves::Stuck;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::view::PartitionView;
 use crate::cluster::{METADATA_GROUP, NodeId};
@@ -24,6 +26,8 @@ use crate::error::BrokerError;
 use crate::internal_topics::is_internal;
 use crate::replica::PartitionHandle;
 
+/// The moves in progress that are described one by one.
+const MOVES_LISTED_MAX: usize = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time without a metadata leader after which a node checks whether it missed a recovery.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,6 +41,7 @@ impl Node {
     /// Runs the controller until the node stops.
     pub(crate) async fn membership_controller_loop(self) {
         let mut last_led = self.inner.deps.clock.monotonic();
+        let mut queue = MoveQueue::new(last_led);
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
@@ -57,13 +62,19 @@ impl Node {
             }
             let metadata_replica = self.engine().get(METADATA_GROUP);
             let Some(replica) = metadata_replica.filter(PartitionHandle::is_leader) else {
+                queue.clear();
                 continue;
             };
-            let steps = self.run_controller_pass(&replica);
+            let pass = async {
+                let changed =
+                    tokio::time::timeout(CHANGE_TIMEOUT, self.change_members(&replica)).await;
+                // A change that keeps failing must not hold up the moves.
+                self.advance_moves(&mut queue).await.and(changed.unwrap_or(Ok(())))
+            };
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                outcome = tokio::time::timeout(CHANGE_TIMEOUT, steps) => {
-                    if let Ok(Err(error)) = outcome {
+                outcome = pass => {
+                    if let Err(error) = outcome {
                         tracing::debug!(%error, "a membership controller step failed; retrying");
                     }
                 }
@@ -71,50 +82,43 @@ impl Node {
         }
     }
 
-    async fn run_controller_pass(&self, replica: &PartitionHandle) -> Result<(), BrokerError> {
-        let metadata = self.metadata();
-        let MetadataTarget { voters, learners } = metadata.metadata_target();
-        let actions = plan(PlanInput {
-            metadata: &metadata,
-            eligible_nodes: self.eligible_nodes(&metadata),
-            followers: replica.members().nodes.values().copied().collect(),
-            next_step: replica.step_towards(&voters, &learners),
-            internal_replication_factor: self.inner.internal_replication_factor,
-        });
-        for action in actions {
-            self.execute_action(replica, action).await?;
-        }
-        Ok(())
-    }
-
-    async fn execute_action(
-        &self,
-        replica: &PartitionHandle,
-        action: Action,
-    ) -> Result<(), BrokerError> {
-        match action {
-            // If a concurrent reassignment wins, the next pass sees its result.
-            Action::Move { group, reassignments, to } => {
-                self.propose_reassignment(group, reassignments, to).await?;
+    async fn change_members(&self, replica: &PartitionHandle) -> Result<(), BrokerError> {
+        let state = self.cluster_state();
+        let MetadataTarget { voters, learners } = state.metadata.metadata_target();
+        let followers = replica.members().nodes.values().copied().collect();
+        match member_action(&state, &followers, replica.step_towards(&voters, &learners)) {
+            Some(MemberAction::SetVoters(voters)) => {
+                tracing::info!(?voters, "choosing other voters for the metadata group");
+                let voters = MetadataVoterSet { node_ids: voters.into_iter().collect() };
+                self.propose_command(command(Command::SetVoters(voters))).await?;
             }
-            Action::ChangeMembers(step) => self.execute_step(METADATA_GROUP, replica, step).await?,
-            Action::Retire(node) => {
+            Some(MemberAction::ChangeMembers(step)) => {
+                self.execute_step(METADATA_GROUP, replica, step).await?
+            }
+            Some(MemberAction::Retire(node)) => {
                 let retire = RetireNode { node_id: node };
                 self.propose_command(command(Command::RetireNode(retire))).await?;
                 tracing::info!(node, "a node has left the cluster");
             }
+            None => {}
         }
         Ok(())
     }
 
-    /// Returns the nodes on which replicas may be placed.
-    pub(crate) fn eligible_nodes(&self, metadata: &Metadata) -> placement::Nodes {
-        let racks = metadata.active_nodes().map(|node| (node.id, node.rack.clone()));
-        let alive = metadata.active_nodes().map(|node| node.id);
-        placement::Nodes {
-            racks: racks.collect(),
-            alive: alive.filter(|node| self.is_alive(*node)).collect(),
+    /// Makes a plan if one is due, and starts the moves that have a slot.
+    async fn advance_moves(&self, queue: &mut MoveQueue) -> Result<(), BrokerError> {
+        let clock = &self.inner.deps.clock;
+        if let Some(occasion) = queue.occasion(&self.cluster_state(), clock.monotonic()) {
+            let state = self.survey(Vec::new()).await?;
+            let plan = move || (occasion.plan(&state), state);
+            let (plan, state) = self.run_blocking(plan).await;
+            queue.replace(&state, occasion, plan.moves, clock.monotonic());
         }
+        let moves = queue.take_startable(&self.cluster_state());
+        for it in &moves {
+            tracing::info!(group = it.group, from = ?it.from, to = ?it.to, reason = ?it.cause.reason(), "moving a partition");
+        }
+        self.start_moves(&moves).await.map(drop)
     }
 
     /// Cancels the drain of a draining node. For a node that is not draining, allows it to rejoin
@@ -165,7 +169,8 @@ impl Node {
         self.propose_command(command(Command::DrainNode(drain))).await.map(drop)
     }
 
-    /// Returns human-readable descriptions of the operations in progress.
+    /// Returns human-readable descriptions of the operations in progress, apart from automatic
+    /// balancing.
     pub fn in_progress(&self) -> Vec<String> {
         self.in_progress_with_names(str::to_owned)
     }
@@ -173,20 +178,25 @@ impl Node {
     /// Returns the result of [`Node::in_progress`], with each topic name mapped through `name`.
     #[doc(hidden)]
     pub fn in_progress_with_names(&self, name: impl Fn(&str) -> String) -> Vec<String> {
-        let metadata = self.metadata();
-        let mut lines = Vec::new();
-        for node in draining_nodes(&metadata) {
-            lines.push(self.describe_drain(&metadata, node));
-        }
-        lines.extend(self.describe_metadata_member_change(&metadata));
+        let state = self.cluster_state();
+        let (metadata, mut lines) = (&state.metadata, Self::describe_drains(&state));
+        lines.extend(self.describe_metadata_member_change(metadata));
         for node in metadata.nodes.values().filter(|node| node.awaits_directory) {
             lines.push(format!("node {} may rejoin with an empty data directory", node.id));
         }
-        let moving = metadata.topics.moving().filter_map(|group| metadata.topics.locate(group));
-        let mut moving: Vec<_> = moving.collect();
+        let awaited =
+            metadata.topics.moving().filter(|it| !metadata.balance.cause(*it).is_background);
+        let mut moving: Vec<_> =
+            awaited.filter_map(|group| metadata.topics.locate(group)).collect();
         moving.sort_by(|a, b| (&a.0.name, a.1).cmp(&(&b.0.name, b.1)));
-        for (topic, number, partition) in moving {
-            lines.push(describe_move(&name(&topic.name), number as usize, partition));
+        for (topic, number, partition) in moving.iter().take(MOVES_LISTED_MAX) {
+            lines.push(describe_move(&name(&topic.name), *number as usize, partition));
+        }
+        if moving.len() > MOVES_LISTED_MAX {
+            lines.push(format!(
+                "and {} more partitions are moving",
+                moving.len() - MOVES_LISTED_MAX
+            ));
         }
         lines
     }
@@ -211,22 +221,35 @@ impl Node {
         }
     }
 
-    fn describe_drain(&self, metadata: &Metadata, node: NodeId) -> String {
-        let nodes = self.eligible_nodes(metadata);
-        let mut loads = Loads::new(&nodes, &metadata.topics);
-        let partitions = metadata.topics.partitions();
-        let left: Vec<_> = partitions.filter(|p| p.assigned_to(node).is_some()).collect();
-        let stuck =
-            left.iter().filter(|it| drain_target(metadata, &nodes, &mut loads, it).is_none());
-        let stuck = stuck.count();
+    /// Describes the removal of each draining node.
+    fn describe_drains(state: &ClusterState) -> Vec<String> {
+        let draining: Vec<NodeId> =
+            state.nodes.iter().filter(|it| it.is_leaving).map(|it| it.id).collect();
+        if draining.is_empty() {
+            return Vec::new();
+        }
+        let stuck = state.plan(&BTreeSet::new(), None).stuck;
+        let describe = |node| {
+            let left =
+                state.metadata.topics.partitions().filter(|it| it.assigned_to(node).is_some());
+            Self::describe_drain(
+                node,
+                left.count(),
+                stuck.get(&(node, Stuck::NoRoom)).copied().unwrap_or(0),
+            )
+        };
+        draining.into_iter().map(describe).collect()
+    }
+
+    fn describe_drain(node: NodeId, left: usize, stuck: usize) -> String {
         let prefix = format!("node {node} is draining");
-        match (left.len(), stuck) {
+        match (left, stuck) {
             (0, _) => {
                 format!("{prefix}: it holds no more partitions and is leaving the metadata group")
             }
             (left, 0) => format!("{prefix}: {left} replicas still have to move"),
             (left, stuck) => format!(
-                "{prefix}: {left} replicas still have to move, and no live node can take {stuck} of them; let another node join"
+                "{prefix}: {left} replicas still have to move, and no live node can take {stuck} of them; let another node join, or free disk space or open files"
             ),
         }
     }

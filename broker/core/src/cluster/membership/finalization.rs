@@ -20,6 +20,7 @@ impl Node {
     #[doc(hidden)]
     pub async fn finalize(&self, validate_only: bool) -> Result<(u32, u32), BrokerError> {
         let from = self.shared_member_view()?.feature_level;
+        let node_ids = self.metadata().nodes.keys().copied().collect();
         let levels = self.supported_levels();
         let to = levels.iter().filter_map(|(_, level)| *level).max().unwrap_or(0);
         if to <= from {
@@ -34,7 +35,6 @@ impl Node {
             return Err(BrokerError::InvalidArgument { field: "feature level".into(), why });
         }
         if !validate_only {
-            let node_ids = levels.into_iter().map(|(node, _)| node).collect();
             let raise = RaiseFeatureLevel { to, node_ids };
             self.propose_command(command(Command::RaiseFeatureLevel(raise))).await?;
             tracing::info!(from, to, "finalized the upgrade: raised the cluster's feature level");
@@ -57,7 +57,7 @@ impl Node {
     }
 
     /// Returns the feature level that each node supports. That of an unreachable node is unknown,
-    /// because it may have been stopped for a downgrade.
+    /// because it may have been stopped for a downgrade. A dead node that has been replaced is omitted.
     fn supported_levels(&self) -> Vec<(NodeId, Option<u32>)> {
         let peers = &self.inner.peers;
         let level = |node: NodeId| match node == self.id() {
@@ -66,7 +66,9 @@ impl Node {
                 (self.is_alive(node) && !peers.is_disconnected(node)).then(|| peers.level(node))
             }
         };
-        self.metadata().nodes.keys().map(|node| (*node, level(*node))).collect()
+        let state = self.cluster_state();
+        let needed = state.nodes.iter().filter(|node| !state.is_replaced(node.id));
+        needed.map(|node| (node.id, level(node.id))).collect()
     }
 
     /// Runs the rollback timer until the node stops.
@@ -91,9 +93,12 @@ impl Node {
 
     async fn advance_rollback_window(&self, time: Duration) -> Result<(), BrokerError> {
         let (timer, own) = (&self.inner.rollback_timer, self.inner.deps.feature_level);
+        if self.shared_view().feature_level >= own {
+            timer.advance(0, time);
+            return Ok(());
+        }
         let levels = self.supported_levels();
-        let is_mixed = levels.iter().any(|(_, level)| level.is_some_and(|level| level != own));
-        if is_mixed || self.shared_view().feature_level >= own {
+        if levels.iter().any(|(_, level)| level.is_some_and(|level| level != own)) {
             timer.advance(0, time);
         } else if self.is_caught_up() && levels.iter().all(|(_, level)| level.is_some()) {
             timer.advance(own, time);

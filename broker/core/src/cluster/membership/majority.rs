@@ -44,10 +44,10 @@ pub struct MetadataVoters {
 }
 
 impl MetadataVoters {
-    /// Describes the replicas that are catching up, if any. Those on `dead` nodes are not.
-    pub fn shortfall(&self, dead: &[NodeId]) -> Option<String> {
+    /// Describes the replicas that are catching up, if any. Those on `failed` nodes are not.
+    pub fn shortfall(&self, failed: &[NodeId]) -> Option<String> {
         let live: Vec<NodeId> =
-            self.behind.iter().copied().filter(|it| !dead.contains(it)).collect();
+            self.behind.iter().copied().filter(|it| !failed.contains(it)).collect();
         (!live.is_empty()).then(|| {
             format!(
                 "the metadata group has {} of {} replicas in sync: node {} is catching up",
@@ -89,6 +89,9 @@ impl Node {
     /// Handles `NodeService.GetMembers`: reports the members of the requested Raft groups that this
     /// node leads, and the node's own health.
     pub async fn led_group_members(&self, request: &GetMembersRequest) -> GetMembersResponse {
+        if request.wants_loads {
+            return self.local_loads(request).await;
+        }
         let led = request.group_ids.iter().filter_map(|group| {
             let replica = self.replica(*group).filter(PartitionHandle::is_leader)?;
             Some(async move {
@@ -106,6 +109,8 @@ impl Node {
             problems: self.own_problems(),
             is_stopping: self.is_stop_announced(),
             declines_leadership: self.declines_leadership(),
+            status: request.group_ids.is_empty().then(|| self.own_status()),
+            ..GetMembersResponse::default()
         }
     }
 
@@ -126,13 +131,14 @@ impl Node {
             is_outgoing: members.outgoing.contains(&replica),
             is_complete: has_all_entries(replica)
                 && self.is_alive(node)
+                && !self.is_disk_stalled(node)
                 && !is_lost_or_superseded(metadata, group, replica, node),
         };
         GroupMembers { group_id: group, members: members.nodes.iter().map(member).collect() }
     }
 
-    /// Returns, for each of `leaders`, the nodes with a voter that is neither lost nor superseded.
-    /// With `complete`, only voters known to hold every committed entry are included.
+    /// Returns, for each of `leaders`, the nodes with a voter that is not lost, superseded or on a
+    /// stalled disk. With `complete`, only voters known to hold every committed entry are included.
     #[doc(hidden)]
     pub fn usable_voter_nodes(
         &self,
@@ -140,12 +146,15 @@ impl Node {
         complete: bool,
     ) -> Vec<BTreeSet<NodeId>> {
         let metadata = self.metadata();
+        let stalled: Vec<NodeId> =
+            metadata.nodes.keys().copied().filter(|node| self.is_disk_stalled(*node)).collect();
         let voters_of = |leader: &PartitionHandle| {
             let (members, group) = (leader.members(), leader.group());
             let has_all_entries = completeness_check(leader);
             let is_usable = |id: &u64, node: &u64| {
                 members.voters.contains(id)
                     && !is_lost_or_superseded(&metadata, group, *id, *node)
+                    && !stalled.contains(node)
                     && (!complete || has_all_entries(*id))
             };
             let usable = members.nodes.iter().filter(|(id, node)| is_usable(id, node));
@@ -185,6 +194,10 @@ impl Node {
     /// Like [`Node::catch_up_with_metadata`], but returns the voters that are behind.
     #[doc(hidden)]
     pub async fn check_metadata_group(&self) -> Result<MetadataVoters, String> {
+        // The request would only time out.
+        if self.node_statuses().is_silent_to(self.metadata_leader(), self.id()) {
+            return Err("its leader receives nothing from this node".to_owned());
+        }
         let (report, index) = self.fetch_members(METADATA_GROUP).await?;
         let mut seen = self.inner.metadata.applied.subscribe();
         let applied = seen.wait_for(|metadata| metadata.applied_index >= index);
@@ -233,7 +246,7 @@ impl Node {
     /// Describes the Raft groups that would lack a quorum without `node`. Empty if the node can be
     /// stopped safely.
     pub async fn shutdown_blockers(&self, node: NodeId) -> Vec<String> {
-        self.shutdown_blockers_with_names(node, str::to_owned).await
+        self.shutdown_blockers_of(&[node], &format!("node {node}"), str::to_owned).await
     }
 
     /// The former name of [`Node::shutdown_blockers`].
@@ -242,52 +255,82 @@ impl Node {
         self.shutdown_blockers(node).await
     }
 
-    /// Returns the result of [`Node::shutdown_blockers`], with each topic name mapped through
-    /// `name`.
+    /// Describes the Raft groups that would lack a quorum without all of `nodes`, which the text
+    /// calls `subject`. Each topic's name is mapped through `name`.
     #[doc(hidden)]
-    pub async fn shutdown_blockers_with_names(
+    pub async fn shutdown_blockers_of(
         &self,
-        node: NodeId,
+        nodes: &[NodeId],
+        subject: &str,
         name: impl Fn(&str) -> String,
     ) -> Vec<String> {
         let metadata = self.metadata();
-        let mut names = BTreeMap::from([(METADATA_GROUP, "the metadata group".to_owned())]);
-        for topic in metadata.topics.values() {
-            for (number, partition) in topic.partitions.iter().enumerate() {
-                if partition.assigned_to(node).is_some() {
-                    names.insert(partition.group, format!("{}/{number}", name(&topic.name)));
-                }
-            }
-        }
-        let members = self.fetch_member_reports(names.keys().copied().collect());
-        let (members, nodes) = futures::join!(members, self.node_reports());
-        let report = members.groups;
-        let why = |(group, name): (&GroupId, &String)| {
-            let Some(report) = report.get(group) else {
-                return Some(format!("{name} has no leader"));
-            };
-            let is_removed = |member: &GroupMember| {
-                member.node_id == node
-                    || nodes.unreachable.contains(&member.node_id)
-                    || nodes.stopping.contains(&member.node_id)
-                    || is_lost_or_superseded(&metadata, *group, member.replica_id, member.node_id)
-            };
-            quorum_shortfall(report, is_removed)
-                .map(|why| format!("{name} needs node {node}: {why}"))
+        let is_affected = |partition: &&PartitionView| {
+            nodes.iter().any(|it| partition.assigned_to(*it).is_some())
         };
-        let mut blockers: Vec<String> = names.iter().filter_map(why).collect();
-        if blockers.len() > BLOCKERS_LISTED_MAX {
-            let more = blockers.len() - BLOCKERS_LISTED_MAX;
-            blockers.truncate(BLOCKERS_LISTED_MAX);
-            blockers.push(format!("and {more} more partitions"));
+        let affected = metadata.topics.partitions().filter(is_affected).map(|it| it.group);
+        let groups: BTreeSet<GroupId> = affected.chain([METADATA_GROUP]).collect();
+        let mut blocked = self.quorum_shortfalls(groups.into_iter().collect(), nodes).await;
+        if !blocked.is_empty() {
+            // While the cluster balances itself, some group is always changing its leader.
+            tokio::time::sleep(self.leader_settling_time()).await;
+            let groups = blocked.into_iter().map(|(group, _)| group).collect();
+            blocked = self.quorum_shortfalls(groups, nodes).await;
         }
-        blockers
+        let describe = |(group, shortfall): &(GroupId, Option<String>)| {
+            let group = metadata.topics.locate(*group).map_or_else(
+                || "the metadata group".to_owned(),
+                |(topic, number, _)| format!("{}/{number}", name(&topic.name)),
+            );
+            match shortfall {
+                Some(why) => format!("{group} needs {subject}: {why}"),
+                None => format!("{group} has no leader"),
+            }
+        };
+        let mut lines: Vec<String> =
+            blocked.iter().take(BLOCKERS_LISTED_MAX).map(describe).collect();
+        if blocked.len() > lines.len() {
+            lines.push(format!("and {} more partitions", blocked.len() - lines.len()));
+        }
+        lines
+    }
+
+    /// Returns those of `groups` that would lack a quorum without `nodes`, each with its shortfall,
+    /// or with `None` if no leader reported it.
+    async fn quorum_shortfalls(
+        &self,
+        groups: Vec<GroupId>,
+        nodes: &[NodeId],
+    ) -> Vec<(GroupId, Option<String>)> {
+        let members = self.fetch_member_reports(groups.clone());
+        let (members, reports) = futures::join!(members, self.node_reports());
+        let metadata = self.metadata();
+        let check = |group: GroupId| {
+            let Some(report) = members.groups.get(&group) else { return Some((group, None)) };
+            let is_removed = |member: &GroupMember| {
+                nodes.contains(&member.node_id)
+                    || reports.has_failed(member.node_id)
+                    || reports.stopping.contains(&member.node_id)
+                    || is_lost_or_superseded(&metadata, group, member.replica_id, member.node_id)
+            };
+            if let Some(why) = quorum_shortfall(report, is_removed) {
+                return Some((group, Some(why)));
+            }
+            // The others may be in sync only through a leader that is about to stop.
+            let is_linked = |a: &GroupMember, b: &GroupMember| {
+                !is_removed(a) && !is_removed(b) && !reports.is_severed(a.node_id, b.node_id)
+            };
+            let could_lead = |it| quorum_shortfall(report, |other| !is_linked(it, other)).is_none();
+            let why = "the link between its other replicas is broken";
+            (!report.members.iter().any(could_lead)).then(|| (group, Some(why.to_owned())))
+        };
+        groups.into_iter().filter_map(check).collect()
     }
 
     /// Fetches the members of `groups` from every live node that leads any of them.
     pub(crate) async fn fetch_member_reports(&self, groups: Vec<GroupId>) -> MemberReports {
         let view = self.shared_view();
-        let request = &GetMembersRequest { group_ids: groups, wants_proof: false };
+        let request = &GetMembersRequest { group_ids: groups, ..Default::default() };
         let others = view.nodes.values().filter(|node| node.id != self.id());
         let requests = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
             let address = &node.internal_address;
@@ -337,7 +380,8 @@ impl Node {
     /// confirms its leadership.
     async fn fetch_members(&self, group: GroupId) -> Result<(GroupMembers, u64), String> {
         let no_leader = || "the group has no leader".to_owned();
-        let request = GetMembersRequest { group_ids: vec![group], wants_proof: true };
+        let request =
+            GetMembersRequest { group_ids: vec![group], wants_proof: true, wants_loads: false };
         let view = self.shared_view();
         let leader = match group {
             METADATA_GROUP => self.metadata_leader(),

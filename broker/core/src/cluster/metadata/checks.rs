@@ -181,7 +181,8 @@ mod tests {
             MetadataCommand { limits, ..command(inner) }
         };
         let grow = |name: &str| {
-            let placements = vec![internal::PartitionPlacement { nodes: vec![1] }];
+            let placements =
+                vec![internal::PartitionPlacement { nodes: vec![1], is_pinned: false }];
             let (name, id) = (name.to_owned(), name.to_owned());
             Command::AddPartitions(internal::AddPartitions { name, id, partitions: 1, placements })
         };

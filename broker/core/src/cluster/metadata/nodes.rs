@@ -11,8 +11,9 @@ use highwater_proto::internal::{
     ReplaceMetadataReplica, SetReplicationRates,
 };
 
-use super::{Metadata, VOTERS_MAX, rejected};
+use super::{Metadata, rejected};
 use crate::cluster::metadata::log_history::LOG_HISTORY_LEVEL;
+use crate::cluster::planner::{Candidate, VOTERS_MAX, choose_voters};
 use crate::cluster::{NodeId, ReplicaId, ReplicationRates};
 
 /// The feature level from which the addresses of removed nodes are kept.
@@ -29,22 +30,50 @@ pub(crate) struct MetadataTarget {
 }
 
 impl Metadata {
-    /// Returns the metadata group's target configuration. The five oldest replicas on nodes that
-    /// are not draining vote, and the rest are learners. A draining node stays a learner while it
-    /// holds partition replicas.
+    /// Returns the metadata group's target configuration. The nodes that do not vote are learners,
+    /// a draining node only while it holds partition replicas.
     pub(crate) fn metadata_target(&self) -> MetadataTarget {
-        let mut target = MetadataTarget::default();
-        let mut nodes: Vec<&NodeImage> =
-            self.nodes.values().filter(|node| node.metadata_replica_id != 0).collect();
-        nodes.sort_by_key(|node| node.metadata_replica_id);
-        for node in nodes {
-            if !node.is_draining && target.voters.len() < VOTERS_MAX {
+        let (mut target, voters) =
+            (MetadataTarget::default(), Vec::from_iter(self.metadata_voters()));
+        for node in self.nodes_by_age() {
+            if voters.contains(&node.id) {
                 target.voters.insert(node.metadata_replica_id, node.id);
             } else if !node.is_draining || self.has_replicas_on(node.id) {
                 target.learners.insert(node.metadata_replica_id, node.id);
             }
         }
         target
+    }
+
+    /// Returns the nodes that should vote: those that the controller has chosen, or else the oldest.
+    pub(crate) fn metadata_voters(&self) -> impl Iterator<Item = NodeId> {
+        let chosen = &self.balance.voters;
+        let has_choice = self.active_nodes().any(|node| chosen.contains(&node.id));
+        let active = self.nodes_by_age().filter(|node| !node.is_draining).map(|node| node.id);
+        active.filter(move |node| !has_choice || chosen.contains(node)).take(VOTERS_MAX)
+    }
+
+    /// Returns the nodes with a replica of the metadata group, that with the oldest first.
+    pub(crate) fn nodes_by_age(&self) -> impl Iterator<Item = &NodeImage> {
+        let mut nodes: Vec<&NodeImage> =
+            self.nodes.values().filter(|node| node.metadata_replica_id != 0).collect();
+        nodes.sort_by_key(|node| node.metadata_replica_id);
+        nodes.into_iter()
+    }
+
+    /// Spreads the first voters over the racks, so that a new cluster survives the loss of one at once.
+    pub(super) fn choose_founding_voters(&mut self) {
+        let nodes = self.nodes_by_age();
+        let candidates = nodes.map(|it| Candidate {
+            id: it.id,
+            rack: &it.rack,
+            is_voter: false,
+            is_available: true,
+        });
+        let voters = choose_voters(&candidates.collect::<Vec<_>>());
+        if voters != self.metadata_voters().collect() {
+            self.balance.voters = voters;
+        }
     }
 
     /// Whether any partition has a current or planned replica on a node.
@@ -233,7 +262,7 @@ impl Metadata {
                 node_ids,
                 replace_node_ids,
                 reassignments,
-                desired_replicas: 0,
+                ..Default::default()
             });
         }
     }
@@ -298,6 +327,7 @@ impl Metadata {
                 let removed = self.nodes.remove(&id);
                 self.removed_nodes.insert(id);
                 self.replication_rates.remove_node(id);
+                self.balance.forget_node(id);
                 // Nodes at a lower level would drop the address, and their snapshots would differ.
                 if self.feature_level >= REMOVED_ADDRESSES_LEVEL {
                     self.removed_addresses.extend(removed.map(|node| (id, node.internal_address)));
@@ -334,7 +364,7 @@ pub fn was_removed(id: NodeId) -> MetadataOutcome {
     rejected("NODE_REMOVED", &removed_message(id))
 }
 
-fn no_such_node(id: NodeId) -> MetadataOutcome {
+pub(super) fn no_such_node(id: NodeId) -> MetadataOutcome {
     rejected("INVALID_ARGUMENT", &format!("node {id} is not in the cluster"))
 }
 

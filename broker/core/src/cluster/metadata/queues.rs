@@ -117,7 +117,7 @@ mod tests {
         apply(&mut machine, 6, create("t", "t-id", &[1]));
         let start = Some(Position { at: Some(position::At::End(position::End {})) });
         apply(&mut machine, 7, Command::CreateQueue(QueueImage { start, ..queue("q", "t") }));
-        let placements = vec![PartitionPlacement { nodes: vec![1] }];
+        let placements = vec![PartitionPlacement { nodes: vec![1], is_pinned: false }];
         let add = AddPartitions { name: "t".into(), id: "t-id".into(), partitions: 1, placements };
         apply(&mut machine, 8, Command::AddPartitions(add));
         let queue = machine.state.queues.get("q").unwrap();

@@ -56,6 +56,8 @@ impl Metadata {
         self.node_id_floor =
             self.next_node_id().max(highest_node_id).saturating_add(NODE_IDS_SKIPPED);
         self.replace_metadata_replicas(node_id, id_floor);
+        // The source is now the oldest node, and must vote.
+        self.balance.voters.clear();
         // Resetting `reassignments` invalidates commands that were planned on the lost state.
         let partitions: Vec<PartitionView> = self.topics.partitions().cloned().collect();
         for partition in partitions {

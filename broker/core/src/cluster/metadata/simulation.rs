@@ -13,12 +13,13 @@ use highwater_proto::internal::{
     NodeStarted, PartitionPlacement, RaiseFeatureLevel, ReassignPartition, ReplaceMetadataReplica,
     RetireNode, UpdateTopic,
 };
-use highwater_proto::v1::ServiceInstance;
+use highwater_proto::v1::{MoveReason, ServiceInstance};
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::*;
+use crate::cluster::placement::moves::cause;
 use crate::cluster::{FEATURE_LEVEL, METADATA_GROUP, command};
 use crate::replica::simulation::{Runs, Subject, Workload};
 
@@ -244,7 +245,12 @@ impl Clients {
     fn placements(&self, random: &mut SmallRng) -> Vec<PartitionPlacement> {
         let partitions =
             if random.random_range(0..50) == 0 { 40 } else { random.random_range(1..4) };
-        (0..partitions).map(|_| PartitionPlacement { nodes: self.some_nodes(random) }).collect()
+        (0..partitions)
+            .map(|_| PartitionPlacement {
+                nodes: self.some_nodes(random),
+                is_pinned: random.random(),
+            })
+            .collect()
     }
 
     fn some_nodes(&self, random: &mut SmallRng) -> Vec<NodeId> {
@@ -268,6 +274,7 @@ impl Clients {
             node_ids,
             reassignments: partition.reassignments,
             desired_replicas: if replace { 3 } else { 0 },
+            cause: [MoveReason::Assignment, MoveReason::Racks].choose(random).copied().map(cause),
         }))
     }
 
@@ -376,7 +383,12 @@ impl Subject for Clients {
             Command::UpdateTopic(_) => "topics changed",
             Command::DeleteTopic(_) => "topics deleted",
             Command::AddPartitions(_) => "topics given more partitions",
-            Command::ReassignPartition(_) => "partitions reassigned",
+            Command::ReassignPartition(_) | Command::ReassignPartitions(_) => {
+                "partitions reassigned"
+            }
+            Command::SetBalancing(_) | Command::SetVoters(_) | Command::SetMaintenance(_) => {
+                "balancing changed"
+            }
             Command::FinishReassignment(_) => "reassignments finished",
             Command::NodeStarted(_) => "nodes started",
             Command::JoinNode(_) => "nodes joined",

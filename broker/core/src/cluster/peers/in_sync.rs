@@ -90,7 +90,7 @@ impl Node {
         ReplicaStates {
             metadata: self.metadata(),
             in_sync: self.inner.leadership.in_sync_sets(),
-            connected: self.connected_nodes(),
+            connected: self.replicating_nodes(),
             offline: self.inner.announcements.offline.lock().clone(),
         }
     }
@@ -119,6 +119,11 @@ impl Node {
 
     fn connected_nodes(&self) -> BTreeSet<NodeId> {
         self.shared_view().nodes.keys().copied().filter(|node| self.is_connected(*node)).collect()
+    }
+
+    /// Returns the nodes that can receive and store new entries.
+    fn replicating_nodes(&self) -> BTreeSet<NodeId> {
+        self.connected_nodes().into_iter().filter(|node| !self.is_disk_stalled(*node)).collect()
     }
 
     /// Records the announcements in a batch from another node.
@@ -167,18 +172,22 @@ impl Node {
         }
         for node in std::mem::take(&mut announcer.uninformed) {
             let (led, offline) = (leadership.led_groups(), Some(self.update_offline()));
-            self.inner.deps.streams.send(node, PeerBatch { offline, ..self.announcement(led) });
+            let status = Some(Box::new(self.own_status()));
+            self.inner
+                .deps
+                .streams
+                .send(node, PeerBatch { offline, status, ..self.announcement(led) });
         }
     }
 
-    /// Announces all of this node's leaderships, and its replicas that are out of service.
+    /// Announces all of this node's leaderships, its replicas that are out of service, and its status.
     pub(crate) fn announce_all(&self) {
         let mut announcer = self.inner.announcements.announcer.lock();
         self.track_connections(&mut announcer);
         let led = self.inner.leadership.led_groups();
         self.update_in_sync(&mut announcer, &led);
-        let offline = Some(self.update_offline());
-        self.broadcast(&PeerBatch { offline, ..self.announcement(led) });
+        let (offline, status) = (Some(self.update_offline()), Some(Box::new(self.own_status())));
+        self.broadcast(&PeerBatch { offline, status, ..self.announcement(led) });
     }
 
     /// Schedules a full announcement to a node whose handshake is completing. Its stream does not
@@ -248,7 +257,7 @@ impl Node {
         changed
     }
 
-    /// Returns the links to the connected nodes.
+    /// Returns the links to the nodes that can store new entries.
     fn links(&self, announcer: &Announcer) -> BTreeMap<NodeId, Link> {
         let config = &self.inner.config;
         // The leader compares followers with a commit index that is at most this old.
@@ -258,7 +267,7 @@ impl Node {
             Some(since) if now.saturating_sub(*since) > sample_age_max => (node, Link::Established),
             _ => (node, Link::Recent),
         };
-        self.connected_nodes().into_iter().map(link).collect()
+        self.replicating_nodes().into_iter().map(link).collect()
     }
 
     /// Returns a group's in-sync replicas, and whether they include all connected ones. `None` if
@@ -281,7 +290,8 @@ impl Node {
                 |set| set.contains(partition, replica),
             );
             let follower = followers.iter().find(|follower| follower.replica == replica);
-            if replica == leader.replica_id() || is_in_sync(was_in_sync, link, follower) {
+            let is_leader = replica == leader.replica_id() && link != Link::Down;
+            if is_leader || is_in_sync(was_in_sync, link, follower) {
                 in_sync.push(replica);
             } else {
                 is_complete &= link == Link::Down;

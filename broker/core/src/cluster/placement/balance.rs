@@ -1,28 +1,33 @@
-//! Balances load across nodes: replicas on an operator's request, leaders automatically.
-//!
-//! `placement` computes the plan, and `reassignment` executes it a few partitions at a time.
-//! Leadership leaves a full disk, and goes only to nodes that are ready and have space.
+//! An operator's commands for balance: the report, a rebalance, the mode, and maintenance.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{ReassignPartitions, SetMaintenance};
+use highwater_proto::v1::{self, MoveReason};
 
-use crate::cluster::metadata::Metadata;
+use super::moves::{Balancer, Move};
+use super::replication::{CONCURRENT_PROPOSALS_MAX, ReplicaSet};
+use super::report::BalanceReport;
+use crate::cluster::metadata::balance::{BALANCE_LEVEL, is_for_balance};
 use crate::cluster::node::Node;
-use crate::cluster::placement::{self, Loads};
-use crate::cluster::{GroupId, NodeId};
+use crate::cluster::proposals::commands::command;
+use crate::cluster::{METADATA_GROUP, NodeId, PartitionView};
 use crate::error::BrokerError;
 
-/// Delay between leadership transfers, to spread out elections and client redirects.
-const TRANSFER_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval between checks for a full disk.
-const FULL_DISK_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum concurrent transfers away from a full disk. Each may wait for a queue's hand-off.
-const FULL_DISK_TRANSFERS_MAX: usize = 64;
-/// Maximum number of moves that one call starts. A later call continues with the rest.
-const MOVES_PER_CALL_MAX: usize = 1_000;
+/// Maximum number of moves that one rebalance starts. A later one continues with the rest.
+const MOVES_PER_CALL_MAX: usize = 10_000;
+/// The same below feature level 8, where each move takes a command.
+const SINGLE_MOVES_PER_CALL_MAX: usize = 1_000;
+/// A forgotten maintenance must end some day, because a dead node is not replaced during it.
+const MAINTENANCE_MAX: Duration = Duration::from_secs(30 * 86_400);
+/// A report is reused for this many times as long as it took, which bounds the cost of polling.
+const REUSE_FACTOR: u32 = 20;
+/// One that took less is always made afresh.
+const CHEAP_REPORT: Duration = Duration::from_millis(50);
 
 /// A partition reassignment in a rebalance plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,202 +42,165 @@ pub struct PlannedMove {
     pub to: Vec<NodeId>,
 }
 
-/// Identifies a partition in a plan.
-#[derive(Clone)]
-struct PartitionRef {
-    topic: String,
-    partition: u32,
-    group: GroupId,
-    reassignments: u64,
-}
-
 impl Node {
+    /// Surveys the nodes, and plans as the controller would with balancing on.
+    #[doc(hidden)]
+    pub async fn balance_report(&self) -> Result<Arc<BalanceReport>, BrokerError> {
+        self.shared_member_view()?;
+        let (clock, mut cache) = (&self.inner.deps.clock, self.inner.balance_report.lock().await);
+        let is_on = self.metadata().balance.is_on;
+        let is_usable = |(report, until): &&(Arc<BalanceReport>, _)| {
+            clock.monotonic() < *until && report.response.is_on == is_on
+        };
+        if let Some((report, _)) = cache.as_ref().filter(is_usable) {
+            return Ok(Arc::clone(report));
+        }
+        let (state, timer) = (self.survey(Vec::new()).await?, Arc::clone(clock));
+        let make = move || {
+            let started_at = timer.monotonic();
+            (Arc::new(state.report()), timer.monotonic() - started_at)
+        };
+        let (report, took) = self.run_blocking(make).await;
+        *cache = (took > CHEAP_REPORT)
+            .then(|| (Arc::clone(&report), clock.monotonic() + took * REUSE_FACTOR));
+        Ok(report)
+    }
+
     /// Plans moves that balance replicas and preferred leaders, and starts them if `execute` is
     /// set. Returns the plan and the number of moves started. Skips partitions that are already
     /// being reassigned.
     pub async fn rebalance(&self, execute: bool) -> Result<(Vec<PlannedMove>, usize), BrokerError> {
         self.shared_member_view()?;
-        let metadata = self.metadata();
-        let nodes = self.eligible_nodes(&metadata);
-        let loads = Loads::new(&nodes, &metadata.topics);
-        let mut partitions = Vec::new();
-        for topic in metadata.topics.values() {
-            for (number, partition) in (0u32..).zip(&topic.partitions) {
-                if partition.target.is_empty() {
-                    let partition_ref = PartitionRef {
-                        topic: topic.name.clone(),
-                        partition: number,
-                        group: partition.group,
-                        reassignments: partition.reassignments,
-                    };
-                    partitions.push((partition_ref, partition.target_nodes().collect()));
-                }
-            }
-        }
-        // Planning is slow with many partitions.
-        let plan =
-            self.run_blocking(move || placement::plan_rebalance(&nodes, loads, partitions)).await;
-        let mut started = 0;
-        for planned in plan.iter().take(if execute { MOVES_PER_CALL_MAX } else { 0 }) {
-            let PartitionRef { group, reassignments, .. } = planned.partition;
-            started += usize::from(
-                self.propose_reassignment(group, reassignments, planned.to.clone()).await?,
-            );
-        }
-        let moves = plan.into_iter().map(|planned| PlannedMove {
-            topic: planned.partition.topic,
-            partition: planned.partition.partition,
-            from: planned.from,
-            to: planned.to,
+        let state = self.survey(Vec::new()).await?;
+        let metadata = Arc::clone(&state.metadata);
+        let plan = move || state.plan(&BTreeSet::new(), Some(Balancer::Operator)).moves;
+        let moves = self.run_blocking(plan).await;
+        let count = match metadata.feature_level >= BALANCE_LEVEL {
+            _ if !execute => 0,
+            true => MOVES_PER_CALL_MAX,
+            false => SINGLE_MOVES_PER_CALL_MAX,
+        };
+        let started = self.start_moves(&moves[..moves.len().min(count)]).await?;
+        let planned = moves.into_iter().filter_map(|Move { group, from, to, .. }| {
+            let (topic, partition, _) = metadata.topics.locate(group)?;
+            Some(PlannedMove { topic: topic.name.clone(), partition, from, to })
         });
-        Ok((moves.collect(), started))
+        Ok((planned.collect(), started))
     }
 
-    /// Periodically transfers leadership to the preferred leaders, until the node stops.
-    pub(crate) async fn leader_balance_loop(self) {
-        let interval = match self.inner.config.leader_balance_ms {
-            0 => return,
-            ms => Duration::from_millis(ms),
+    /// Commits moves, and returns how many have started. The others' partitions have been
+    /// reassigned or deleted since they were planned.
+    pub(crate) async fn start_moves(&self, moves: &[Move]) -> Result<usize, BrokerError> {
+        if moves.is_empty() {
+            return Ok(0);
+        }
+        let commands = moves.iter().map(Move::to_command);
+        let commands: Vec<Command> = match self.metadata().feature_level >= BALANCE_LEVEL {
+            true => {
+                vec![Command::ReassignPartitions(ReassignPartitions { moves: commands.collect() })]
+            }
+            false => commands.map(Command::ReassignPartition).collect(),
         };
-        loop {
-            tokio::select! {
-                () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(interval) => self.transfer_to_preferred_leaders().await,
+        let proposals = stream::iter(commands).map(|change| async move {
+            match self.propose_command(command(change)).await {
+                Ok(_) | Err(BrokerError::InvalidArgument { .. }) => Ok(()),
+                Err(error) => Err(error),
             }
-        }
+        });
+        proposals.buffer_unordered(CONCURRENT_PROPOSALS_MAX).try_collect::<()>().await?;
+        let metadata = self.metadata();
+        let has_started = |it: &&Move| {
+            let partition = metadata.topics.partition(it.group);
+            partition.is_some_and(|now| now.target_nodes().eq(it.to.iter().copied()))
+        };
+        Ok(moves.iter().filter(has_started).count())
     }
 
-    async fn transfer_to_preferred_leaders(&self) {
-        let mut declining = BTreeSet::new();
-        for (group, preferred) in preferred_elsewhere(&self.metadata(), self.id()) {
-            let Some(replica) = self.engine().get(group) else { continue };
-            if !replica.is_leader()
-                || declining.contains(&preferred)
-                || !replica.status().in_sync.contains(&preferred)
-            {
-                continue;
-            }
-            if !self.accepts_leadership(preferred).await {
-                declining.insert(preferred);
-                continue;
-            }
-            if let Err(error) = replica.transfer_leadership(preferred).await {
-                tracing::debug!(group, %error, "cannot transfer leadership to the preferred leader");
-            }
-            tokio::select! {
-                () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(TRANSFER_INTERVAL) => {}
-            }
-        }
-    }
-
-    /// Hands over this node's leaderships whenever its disk is full, until the node stops.
-    pub(crate) async fn full_disk_loop(self) {
-        let work = async {
-            loop {
-                tokio::time::sleep(FULL_DISK_INTERVAL).await;
-                if self.is_disk_full() {
-                    self.leave_full_disk().await;
+    /// Returns the partitions that are moving for balance, or to a user's nodes, to where they were.
+    /// That is safe at any stage, because it is a move like any other.
+    #[doc(hidden)]
+    pub async fn cancel_moves(&self) -> Result<v1::CancelMovesResponse, BrokerError> {
+        self.shared_member_view()?;
+        self.confirm_metadata().await?;
+        let state = self.cluster_state();
+        let is_optional = |partition: &PartitionView| match state
+            .metadata
+            .balance
+            .cause(partition.group)
+            .reason()
+        {
+            MoveReason::Assignment => true,
+            MoveReason::Unspecified => state.metadata.feature_level < BALANCE_LEVEL,
+            reason => is_for_balance(reason),
+        };
+        let can_return = |set: &ReplicaSet| {
+            set.removing
+                .iter()
+                .all(|node| state.node(*node).is_some_and(|it| it.is_up() && !it.is_leaving))
+        };
+        let (mut moves, mut continuing) = (Vec::new(), 0);
+        for partition in state.moving() {
+            let set = ReplicaSet::of(partition);
+            match set.is_changing() {
+                true if is_optional(partition) && can_return(&set) => {
+                    moves.push(Move::back(&state, partition))
                 }
+                true => continuing += 1,
+                false => {}
             }
-        };
-        tokio::select! {
-            () = work => {}
-            () = self.inner.cancel.cancelled() => {}
         }
+        let cancelled = self.start_moves(&moves).await?;
+        let mut response = v1::CancelMovesResponse::default();
+        response.cancelled = u32::try_from(cancelled).unwrap_or(u32::MAX);
+        (response.continuing, response.is_on) = (continuing, state.metadata.balance.is_on);
+        Ok(response)
     }
 
-    async fn leave_full_disk(&self) {
-        let mut led = self.engine().all();
-        led.retain(|(_, replica)| replica.is_leader() && replica.has_peers());
-        if led.is_empty() {
-            return;
-        }
-        let mut requests = Vec::new();
-        for node in self.shared_view().nodes.values().map(|node| node.id) {
-            requests.push(async move { self.accepts_leadership(node).await.then_some(node) });
-        }
-        let accepting: BTreeSet<NodeId> = join_all(requests).await.into_iter().flatten().collect();
-        let mut transfers = Vec::new();
-        for (turn, (group, replica)) in led.into_iter().enumerate() {
-            let members = replica.members();
-            let voters: Vec<NodeId> =
-                members.voters.iter().filter_map(|id| members.nodes.get(id)).copied().collect();
-            let in_sync = replica.status().in_sync;
-            let is_able = |node| accepting.contains(&node) && in_sync.contains(&node);
-            let Some(to) = successor(&voters, is_able, turn) else { continue };
-            transfers.push(async move {
-                match replica.transfer_leadership(to).await {
-                    Ok(_) => tracing::info!(group, to, "moving leadership off the full disk"),
-                    Err(error) => tracing::debug!(group, %error, "cannot transfer leadership"),
-                }
-            });
-        }
-        stream::iter(transfers).buffer_unordered(FULL_DISK_TRANSFERS_MAX).count().await;
-    }
-}
-
-/// Chooses among the able voters in turn. Returns `None` unless they are a majority: a new leader
-/// could then commit nothing, and producers would get timeouts instead of `DISK_FULL`.
-fn successor(voters: &[NodeId], is_able: impl Fn(NodeId) -> bool, turn: usize) -> Option<NodeId> {
-    let able: Vec<NodeId> = voters.iter().copied().filter(|node| is_able(*node)).collect();
-    (able.len() > voters.len() / 2).then(|| able[turn % able.len()])
-}
-
-/// Returns the Raft groups whose preferred leader is another node, with that node. Skips partitions
-/// being reassigned, and draining nodes.
-fn preferred_elsewhere(metadata: &Metadata, own: NodeId) -> Vec<(GroupId, NodeId)> {
-    let is_active = |node| metadata.nodes.get(&node).is_some_and(|node| !node.is_draining);
-    let partitions = metadata.topics.partitions();
-    let not_moving = partitions.filter(|partition| partition.target.is_empty());
-    let preferred =
-        not_moving.filter_map(|partition| Some((partition.group, partition.replicas.first()?.1)));
-    preferred.filter(|(_, node)| *node != own && is_active(*node)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use highwater_proto::internal::NodeImage;
-
-    use super::*;
-    use crate::cluster::{PartitionView, TopicView};
-
-    #[test]
-    fn leadership_is_spread_over_able_voters_if_they_are_a_majority() {
-        assert_eq!(
-            [0, 1].map(|turn| successor(&[1, 2, 3], |it| it != 1, turn)),
-            [Some(2), Some(3)]
-        );
-        assert_eq!(successor(&[1, 2, 3], |it| it == 3, 0), None);
-        assert_eq!(successor(&[1, 2], |it| it == 2, 0), None);
+    /// Turns automatic balancing and the replacement of dead nodes on or off.
+    #[doc(hidden)]
+    pub async fn set_balancing(&self, is_on: bool) -> Result<(), BrokerError> {
+        self.shared_member_view()?;
+        self.propose_command(command(Command::SetBalancing(is_on))).await.map(drop)
     }
 
-    #[test]
-    fn leader_balancing_skips_draining_nodes_and_moving_partitions() {
-        let partition = |group, preferred, target: &[(u64, NodeId)]| PartitionView {
-            group,
-            replicas: vec![(group * 10, preferred), (group * 10 + 1, 1)],
-            target: target.to_vec(),
-            ..PartitionView::default()
-        };
-        let partitions = vec![
-            partition(1, 1, &[]),
-            partition(2, 2, &[]),
-            partition(3, 3, &[]),
-            partition(4, 2, &[(50, 1)]),
-            partition(5, 9, &[]),
-        ];
-        let topic =
-            TopicView { name: "a".into(), id: "a".into(), partitions, config: BTreeMap::new() };
-        let node = |id| NodeImage { id, is_draining: id == 3, ..NodeImage::default() };
-        let metadata = Metadata {
-            nodes: (1..=3).map(|id| (id, node(id))).collect(),
-            topics: [topic].into_iter().collect(),
-            ..Metadata::default()
-        };
-        assert_eq!(preferred_elsewhere(&metadata, 1), [(2, 2)]);
-        assert_eq!(preferred_elsewhere(&metadata, 2), [(1, 1)]);
+    /// Starts a node's maintenance, or ends it with a `duration_ms` of 0. Returns when it ends.
+    #[doc(hidden)]
+    pub async fn set_maintenance(
+        &self,
+        node_id: NodeId,
+        duration_ms: u64,
+    ) -> Result<Option<i64>, BrokerError> {
+        self.shared_member_view()?;
+        if Duration::from_millis(duration_ms) > MAINTENANCE_MAX {
+            let why = "a maintenance lasts at most 30 days".to_owned();
+            return Err(BrokerError::InvalidArgument { field: "duration_ms".into(), why });
+        }
+        self.propose_command(command(Command::SetMaintenance(SetMaintenance {
+            node_id,
+            duration_ms,
+        })))
+        .await?;
+        Ok(self.metadata().balance.maintenance_until_ms(node_id, i64::MIN))
+    }
+
+    /// Returns each node's vote, disk and maintenance.
+    #[doc(hidden)]
+    pub fn node_conditions(&self) -> Vec<v1::NodeCondition> {
+        let state = self.cluster_state();
+        let members = self.replica(METADATA_GROUP).map(|it| it.members()).unwrap_or_default();
+        let voters: BTreeSet<&NodeId> =
+            members.voters.iter().filter_map(|id| members.nodes.get(id)).collect();
+        let conditions = state.nodes.iter().map(|node| {
+            let mut condition = v1::NodeCondition::default();
+            condition.node_id = node.id;
+            condition.is_voter = voters.contains(&node.id);
+            condition.disk_free_bytes = node.disk.map(|disk| disk.free_bytes);
+            condition.disk_capacity_bytes = node.disk.map(|disk| disk.capacity_bytes);
+            condition.is_disk_stalled = node.is_up() && self.is_disk_stalled(node.id);
+            condition.drained_until_ms =
+                state.metadata.balance.maintenance_until_ms(node.id, state.now_ms);
+            condition
+        });
+        conditions.collect()
     }
 }

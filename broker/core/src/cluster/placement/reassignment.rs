@@ -10,13 +10,16 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{FinishReassignment, ReassignPartition};
+use highwater_proto::v1::MoveReason;
 use tokio::sync::Semaphore;
 
 use super::desired_replicas;
+use super::moves::cause;
 use crate::cluster::membership::majority::format_list;
 use crate::cluster::node::Node;
+use crate::cluster::planner::Room;
 use crate::cluster::proposals::commands::command;
-use crate::cluster::{GroupId, NodeId, ReplicaId};
+use crate::cluster::{GroupId, NodeId, PartitionView, ReplicaId};
 use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, Step};
 
@@ -71,7 +74,7 @@ impl Node {
     }
 
     /// Takes one step of a reassignment. Returns false to free its concurrency slot, if this node
-    /// has nothing left to do or the move must wait for a dead node.
+    /// has nothing left to do or the move must wait for a node that can store nothing.
     async fn move_one_step(&self, group: GroupId) -> Result<bool, BrokerError> {
         if self.has_abandoned_metadata() {
             return Ok(false);
@@ -87,7 +90,7 @@ impl Node {
         let target: BTreeMap<u64, u64> = partition.target.iter().copied().collect();
         let step = replica.step_towards(&target, &BTreeMap::new());
         let members = replica.members();
-        let is_up = |id| members.nodes.get(&id).is_some_and(|on| self.is_alive(*on));
+        let is_up = |id| members.nodes.get(&id).is_some_and(|on| self.can_store(*on));
         match next_action(step, is_up) {
             MoveAction::Wait => {}
             MoveAction::Yield => return Ok(false),
@@ -163,6 +166,7 @@ impl Node {
             &partition_view.target
         };
         let holders: Vec<NodeId> = current.iter().map(|(_, node)| *node).collect();
+        let cause = (!nodes.is_empty()).then(|| cause(MoveReason::Assignment));
         let nodes = if nodes.is_empty() { holders.clone() } else { nodes };
         if let Some(node) = replace.iter().find(|node| !nodes.contains(node)) {
             let holders: Vec<String> = holders.iter().map(ToString::to_string).collect();
@@ -175,6 +179,7 @@ impl Node {
             });
         }
         self.check_destination(&holders, &nodes, &replace)?;
+        self.check_room(partition_view, &nodes).await?;
         if !replace.is_empty()
             && let Err(why) = self.check_quorum_with_retries(partition_view.group, &replace).await
         {
@@ -193,6 +198,7 @@ impl Node {
             node_ids: nodes,
             replace_node_ids: replace,
             reassignments: partition_view.reassignments,
+            cause,
         };
         self.propose_command(command(Command::ReassignPartition(reassign))).await.map(drop)
     }
@@ -247,21 +253,29 @@ impl Node {
         Ok(())
     }
 
-    /// Proposes a reassignment. Returns false if the partition has been reassigned or deleted since
-    /// it was read.
-    pub(crate) async fn propose_reassignment(
+    /// Rejects new replicas on live nodes that lack the disk space or the files for them.
+    pub(super) async fn check_room(
         &self,
-        group_id: GroupId,
-        reassignments: u64,
-        node_ids: Vec<NodeId>,
-    ) -> Result<bool, BrokerError> {
-        let reassign =
-            ReassignPartition { group_id, node_ids, reassignments, ..Default::default() };
-        match self.propose_command(command(Command::ReassignPartition(reassign))).await {
-            Ok(_) => Ok(true),
-            Err(BrokerError::InvalidArgument { .. }) => Ok(false),
-            Err(error) => Err(error),
+        partition: &PartitionView,
+        nodes: &[NodeId],
+    ) -> Result<(), BrokerError> {
+        let is_new = |node: &NodeId| partition.assigned_to(*node).is_none() && self.is_alive(*node);
+        let new: Vec<NodeId> = nodes.iter().copied().filter(is_new).collect();
+        if new.is_empty() {
+            return Ok(());
         }
+        let state = self.survey(vec![partition.group]).await?;
+        let bytes = state.loads.bytes(partition.group);
+        // The state machine rejects a node that is not a member, and a draining one gives the replica up again.
+        let new: Vec<NodeId> =
+            new.into_iter().filter(|it| state.node(*it).is_some_and(|it| !it.is_leaving)).collect();
+        state.layout().reserve(&new, bytes, Room::Minimal).map_err(|node| BrokerError::InvalidArgument {
+            field: "node_ids".into(),
+            why: format!(
+                "node {node} cannot take a replica of {bytes} bytes: its disk is too full or has stalled, or it may open no more \
+                 files; choose another node"
+            ),
+        })
     }
 }
 
@@ -272,7 +286,7 @@ enum MoveAction {
     Execute(Step),
     /// Wait for the new replicas to catch up.
     Wait,
-    /// Free the concurrency slot until a dead node returns.
+    /// Free the concurrency slot until a node that is dead, full or stalled recovers.
     Yield,
     /// The target configuration has been reached.
     Finish,

@@ -5,12 +5,13 @@
 use futures::{StreamExt, TryStreamExt, stream};
 use highwater_proto::internal::ReassignPartition;
 use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::v1::MoveReason;
 
-use super::desired_replicas;
+use super::moves::cause;
+use super::{ClusterState, desired_replicas};
 use crate::cluster::NodeId;
 use crate::cluster::membership::majority::format_list;
 use crate::cluster::node::Node;
-use crate::cluster::placement::{self, Loads};
 use crate::cluster::proposals::commands::command;
 use crate::cluster::topic_config;
 use crate::cluster::view::{PartitionView, TopicView};
@@ -93,17 +94,20 @@ impl Node {
         }
         let count = if may_change_factor { to } else { from };
         topic_config::check_replicas(&topic.config, u32::try_from(count).unwrap_or(u32::MAX))?;
-        let metadata = self.metadata();
-        let nodes = self.eligible_nodes(&metadata);
+        let state = self.cluster_state();
         // To fill up, keep a replica rather than copy the partition to yet another node.
-        let is_spare = |node: &NodeId| nodes.alive.contains(node) && !target.contains(node);
+        let is_usable = |node| state.node(node).is_some_and(|it| it.is_up() && !it.is_leaving);
+        let is_spare = |node: &NodeId| is_usable(*node) && !target.contains(node);
         let spare: Vec<NodeId> = holders.iter().copied().filter(is_spare).collect();
         let missing = count - target.len();
         target.extend(spare.into_iter().take(missing));
-        placement::grow(&nodes, &mut Loads::new(&nodes, &metadata.topics), &mut target, count);
+        let mut layout = state.layout_of(&[]);
+        let placed = layout.place(&target, count);
+        let target = layout.nodes_of(placed);
         if target != holders {
+            self.check_room(partition, &target).await?;
             let desired = desired_replicas::after_move(partition, target.len());
-            self.set_target(partition, target, desired).await?;
+            self.set_target(partition, target, desired, MoveReason::Assignment).await?;
         }
         Ok(())
     }
@@ -138,7 +142,7 @@ impl Node {
         }
         let original = partition.replicas.iter().map(|(_, node)| *node).collect();
         let desired = desired_replicas::after_move(partition, partition.replicas.len());
-        Ok(self.set_target(partition, original, desired).await?)
+        Ok(self.set_target(partition, original, desired, MoveReason::Cancellation).await?)
     }
 
     /// Gives every partition of a topic `factor` replicas, and returns how many partitions that
@@ -151,7 +155,9 @@ impl Node {
         validate_only: bool,
     ) -> Result<usize, BrokerError> {
         let topic = self.topic(name, "")?;
-        let mut changes = self.plan_replication_factor(&topic.partitions, factor)?.into_iter();
+        let state = self.survey(topic.partitions.iter().map(|it| it.group).collect()).await?;
+        let mut changes =
+            self.plan_replication_factor(&state, &topic.partitions, factor)?.into_iter();
         topic_config::check_replicas(&topic.config, factor)?;
         let count = changes.len();
         if validate_only {
@@ -160,14 +166,15 @@ impl Node {
         // A topic reports the factor of its first partition. Changing that one last keeps an
         // interrupted change visible.
         let first = changes.next();
-        let proposals: Vec<_> =
-            changes.map(|(it, target)| self.set_target(it, target, factor)).collect();
+        let proposals: Vec<_> = changes
+            .map(|(it, target)| self.set_target(it, target, factor, MoveReason::ReplicationFactor))
+            .collect();
         stream::iter(proposals)
             .buffer_unordered(CONCURRENT_PROPOSALS_MAX)
             .try_collect::<()>()
             .await?;
         if let Some((partition, target)) = first {
-            self.set_target(partition, target, factor).await?;
+            self.set_target(partition, target, factor, MoveReason::ReplicationFactor).await?;
         }
         Ok(count)
     }
@@ -175,6 +182,7 @@ impl Node {
     /// Returns the new target of each partition that has, or awaits, another number of replicas.
     pub(in crate::cluster) fn plan_replication_factor<'a>(
         &self,
+        state: &ClusterState,
         partitions: &'a [PartitionView],
         factor: u32,
     ) -> Result<Vec<(&'a PartitionView, Vec<NodeId>)>, BrokerError> {
@@ -182,32 +190,31 @@ impl Node {
             return Err(Argument::ReplicationFactor.error("a partition needs at least one replica"));
         }
         let factor = self.check_replication_factor(factor)?;
-        let (metadata, states) = (self.metadata(), self.replica_states());
-        let nodes = self.eligible_nodes(&metadata);
-        let mut loads = Loads::new(&nodes, &metadata.topics);
+        let (metadata, states) = (&state.metadata, self.replica_states());
+        let mut layout = state.layout_of(partitions);
         let mut changes = Vec::new();
-        let differs = |partition: &&PartitionView| {
+        let differs = |partition: &PartitionView| {
             partition.target_nodes().count() != factor
                 || metadata
                     .desired_replicas
                     .get(&partition.group)
                     .is_some_and(|it| *it as usize > factor)
         };
-        for partition in partitions.iter().filter(differs) {
-            let mut target: Vec<NodeId> = partition.target_nodes().collect();
-            let is_in_sync = |node| states.is_in_sync(partition, node);
-            placement::shrink(&nodes, &mut loads, &mut target, factor, is_in_sync);
-            let kept = target.len();
-            placement::grow(&nodes, &mut loads, &mut target, factor);
-            let dead: Vec<NodeId> =
-                target[kept..].iter().copied().filter(|node| !self.is_alive(*node)).collect();
-            if !dead.is_empty() {
-                return Err(Argument::ReplicationFactor.error(format!(
-                    "{factor} replicas need node {}, which is unreachable; start it first",
-                    format_list(&dead)
-                )));
+        for (index, partition) in partitions.iter().enumerate().filter(|(_, it)| differs(it)) {
+            layout.shrink(index, factor, |node| states.is_in_sync(partition, node));
+            if !layout.grow(index, factor) {
+                let kept = layout.nodes_of(index).len();
+                layout.fill(index, factor);
+                let needed = layout.nodes_of(index).split_off(kept);
+                let why = match needed.iter().any(|node| state.is_up(*node)) {
+                    true => "lacks the disk space or the open files for them",
+                    false => "is unreachable; start it first",
+                };
+                let needed = format_list(&needed);
+                return Err(Argument::ReplicationFactor
+                    .error(format!("{factor} replicas need node {needed}, which {why}")));
             }
-            changes.push((partition, target));
+            changes.push((partition, layout.nodes_of(index)));
         }
         Ok(changes)
     }
@@ -218,6 +225,7 @@ impl Node {
         partition: &PartitionView,
         node_ids: Vec<NodeId>,
         desired_replicas: u32,
+        reason: MoveReason,
     ) -> Result<(), BrokerError> {
         let reassign = ReassignPartition {
             group_id: partition.group,
@@ -225,6 +233,7 @@ impl Node {
             replace_node_ids: Vec::new(),
             reassignments: partition.reassignments,
             desired_replicas,
+            cause: Some(cause(reason)),
         };
         self.propose_command(command(Command::ReassignPartition(reassign))).await.map(drop)
     }

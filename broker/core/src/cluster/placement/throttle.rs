@@ -1,7 +1,8 @@
-//! Limits the rate at which reassignments copy data, with Kafka's settings (KIP-73, ADR 34).
+//! Limits the rate at which reassignments copy data to `cluster.move_bytes_per_second`, or as
+//! Kafka's settings say (KIP-73, ADR 34).
 //!
-//! Nodes have the rates, and topics list the replicas that they apply to. Only new replicas that do
-//! not vote yet are throttled, so a throttle never delays a commit.
+//! In those, nodes have the rates, and topics list the replicas that they apply to. Only new replicas
+//! that do not vote yet are throttled, so a throttle never delays a commit.
 
 mod rates;
 mod shaper;
@@ -59,8 +60,7 @@ impl Node {
                 // Raft detects a lost message, and sends its entries again.
                 self.inner.deps.streams.send(node, batch);
             });
-            let may_throttle =
-                !metadata.replication_rates.is_empty() && metadata.topics.moving().next().is_some();
+            let may_throttle = metadata.topics.moving().next().is_some();
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(RELEASE_INTERVAL), if may_throttle => {}
@@ -73,23 +73,27 @@ impl Node {
     /// follows, so that the limits already apply when it wins an election.
     fn shaping_plan(&self, metadata: &Metadata) -> ShapingPlan {
         let mut plan = ShapingPlan::default();
-        if metadata.replication_rates.is_empty() {
-            return plan;
-        }
         let view = self.shared_view();
         // The rate of each receiving node, and the leaders that share it.
         let mut receivers: BTreeMap<NodeId, (u64, BTreeSet<NodeId>)> = BTreeMap::new();
         for group in metadata.topics.moving() {
             let Some(partition) = metadata.topics.partition(group) else { continue };
             let members = self.engine().get(group).map(|replica| replica.members());
-            let leader_rate = rate(metadata, Side::Leader, group, self.id());
-            plan.rates.extend(leader_rate.map(|rate| (Limit::Sending, rate)));
+            let leader_rate = self.rate(metadata, Side::Leader, group, self.id());
+            if let Some(rate) = leader_rate {
+                plan.rates
+                    .entry(Limit::Sending)
+                    .and_modify(|it| *it = rate.min(*it))
+                    .or_insert(rate);
+            }
             for &(replica, node) in
                 partition.target.iter().filter(|it| !partition.replicas.contains(it))
             {
                 let mut limits: Vec<Limit> = leader_rate.iter().map(|_| Limit::Sending).collect();
-                if let Some(rate) = rate(metadata, Side::Follower, group, node) {
-                    let (_, leaders) = receivers.entry(node).or_insert((rate, BTreeSet::new()));
+                if let Some(rate) = self.rate(metadata, Side::Follower, group, node) {
+                    let (lowest, leaders) =
+                        receivers.entry(node).or_insert((rate, BTreeSet::new()));
+                    *lowest = rate.min(*lowest);
                     leaders.extend(view.leaders.get(&group).map(|(leader, _)| *leader));
                     limits.push(Limit::Receiving(node));
                 }
@@ -132,13 +136,18 @@ impl Node {
         if !partition.target.contains(&own) || partition.replicas.contains(&own) {
             return None;
         }
-        let sending = rate(&metadata, Side::Leader, group, from);
-        sending.into_iter().chain(rate(&metadata, Side::Follower, group, self.id())).min()
+        let sending = self.rate(&metadata, Side::Leader, group, from);
+        sending.into_iter().chain(self.rate(&metadata, Side::Follower, group, self.id())).min()
+    }
+
+    /// Returns the bytes per second that apply to a partition's replica on `node`, if it is throttled.
+    fn rate(&self, metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {
+        let default = Some(self.inner.balance_policy.move_bytes_per_s).filter(|rate| *rate > 0);
+        kafka_rate(metadata, side, group, node).or(default)
     }
 }
 
-/// Returns the bytes per second that apply to a partition's replica on `node`, if it is throttled.
-fn rate(metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {
+fn kafka_rate(metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {
     let (topic, number, _) = metadata.topics.locate(group)?;
     let rate = metadata.replication_rates.effective(node, side.rate_key())?;
     is_listed(topic.config.get(side.replicas_key())?, number, node).then_some(rate)

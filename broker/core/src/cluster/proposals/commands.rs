@@ -13,12 +13,12 @@ use highwater_proto::internal::{
 use prost::Message;
 
 use crate::cluster::forwarding::{REQUEST_TIMEOUT, RetryMode, prerequisite_failed, response_lost};
+use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::metadata::log_history::LOG_HISTORY_LEVEL;
 use crate::cluster::metadata::{CHECKED_COMMANDS_LEVEL, REJECTED_TOPICS_LEVEL, REQUEST_EXPIRED};
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 use crate::cluster::placement::throttle::THROTTLE_LEVEL;
-use crate::cluster::placement::{self, Loads};
 use crate::cluster::settings::cluster_config::{CLUSTER_CONFIG_LEVEL, ClusterConfig};
 use crate::cluster::settings::group_config;
 use crate::cluster::settings::names::check_topic_name;
@@ -80,6 +80,9 @@ impl Node {
                     | Command::SetGroupConfig(_)
                     | Command::SetClusterConfig(_)
                     | Command::DrainNode(_)
+                    | Command::SetBalancing(_)
+                    | Command::SetMaintenance(_)
+                    | Command::SetVoters(_)
                     | Command::SetReplicationRates(_)
                     | Command::CreateQueue(_)
                     | Command::UpdateQueue(_)
@@ -249,15 +252,13 @@ impl Node {
     ) -> Result<internal::CreateTopic, BrokerError> {
         let partitions = partitions.max(1);
         let replication_factor = self.check_new_topic(name, partitions, replication_factor)?;
-        let metadata = self.metadata();
-        let nodes = self.eligible_nodes(&metadata);
-        let loads = Loads::new(&nodes, &metadata.topics);
-        let placed = placement::complete(&nodes, loads, assignment, partitions, replication_factor);
-        self.check_open_files(&placed)?;
+        let placements =
+            self.cluster_state().place(&[], partitions as usize, replication_factor, &assignment);
+        self.check_open_files(&placements)?;
         Ok(internal::CreateTopic {
             name: name.to_owned(),
             id: uuid::Uuid::new_v4().to_string(),
-            placements: placed.into_iter().map(|nodes| PartitionPlacement { nodes }).collect(),
+            placements,
             ..Default::default()
         })
     }
@@ -283,7 +284,7 @@ impl Node {
         &self,
         replication_factor: u32,
     ) -> Result<usize, BrokerError> {
-        let active = self.eligible_nodes(&self.metadata()).racks.len();
+        let active = self.metadata().active_nodes().count();
         match usize::try_from(replication_factor).unwrap_or(usize::MAX) {
             0 => {
                 let default = self.inner.config.default_replication_factor;
@@ -340,34 +341,51 @@ impl Node {
             return Err(Argument::Partitions.error(why));
         }
         self.check_partitions_limit(added)?;
-        let metadata = self.metadata();
-        let nodes = self.eligible_nodes(&metadata);
+        let state = self.cluster_state();
         let replica_counts =
             topic.partitions.iter().map(|partition| partition.target_nodes().count());
-        let replicas = replica_counts.max().unwrap_or(1).clamp(1, nodes.racks.len());
-        let loads = Loads::new(&nodes, &metadata.topics);
-        let placed = placement::complete(&nodes, loads, assignment, added, replicas);
-        self.check_open_files(&placed)?;
+        let replicas = replica_counts.max().unwrap_or(1).clamp(1, state.active().count());
+        let placements = state.place(&topic.partitions, added as usize, replicas, &assignment);
+        self.check_open_files(&placements)?;
         Ok(Some(internal::AddPartitions {
             name: name.to_owned(),
             id: topic.id.clone(),
             partitions: current,
-            placements: placed.into_iter().map(|nodes| PartitionPlacement { nodes }).collect(),
+            placements,
         }))
     }
 
-    /// Rejects new partitions for which this node has too few descriptors. The limits of other
-    /// nodes are unknown.
-    pub(super) fn check_open_files(&self, placed: &[Vec<NodeId>]) -> Result<(), BrokerError> {
-        let id = self.id();
-        let added = placed.iter().filter(|nodes| nodes.contains(&id)).count();
-        if added == 0 {
-            return Ok(());
+    /// Rejects new partitions for which one of their nodes has too few descriptors. The limits of
+    /// nodes that are down, or run an older version, are unknown.
+    pub(super) fn check_open_files(
+        &self,
+        placed: &[PartitionPlacement],
+    ) -> Result<(), BrokerError> {
+        let mut added: BTreeMap<NodeId, usize> = BTreeMap::new();
+        placed
+            .iter()
+            .flat_map(|it| &it.nodes)
+            .for_each(|node| *added.entry(*node).or_default() += 1);
+        let state = self.cluster_state();
+        let total = |node: NodeId| {
+            let counts = state.metadata.topics.partition_counts(node);
+            Some(counts.replicas.max(counts.target_replicas) + added.get(&node)?)
+        };
+        if let Some(replicas) = total(self.id()) {
+            open_files::check_fit(self.file_demand_with(replicas))?;
         }
-        let metadata = self.metadata();
-        let partitions = metadata.topics.values().flat_map(|topic| topic.partitions.iter());
-        let existing = partitions.filter(|partition| partition.assigned_to(id).is_some()).count();
-        open_files::check_fit(self.file_demand_with(existing + added))
+        for node in state.nodes.iter().filter(|node| node.id != self.id()) {
+            if let Some((replicas, max)) =
+                total(node.id).zip(node.replicas_max).filter(|(it, max)| it > max)
+            {
+                return Err(Argument::Partitions.error(format!(
+                    "node {} would have {replicas} partitions, but its limit on open files allows only {max}: raise the \
+                     limit (ulimit -Hn, LimitNOFILE=) or use fewer partitions",
+                    node.id
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn check_limits(&self, partitions: u32) -> Result<(), BrokerError> {
@@ -490,6 +508,10 @@ pub(super) fn needed_level(command: &Command) -> u32 {
         Command::ReplaceMetadataReplica(_) => 3,
         Command::ChangeAccess(_) => 4,
         Command::ForgetTopics(_) => 5,
+        Command::SetBalancing(_)
+        | Command::SetVoters(_)
+        | Command::SetMaintenance(_)
+        | Command::ReassignPartitions(_) => BALANCE_LEVEL,
         Command::SetReplicationRates(_) => THROTTLE_LEVEL,
         Command::SetGroupConfig(change) => group_config::needed_level(change),
         Command::SetClusterConfig(_) => CLUSTER_CONFIG_LEVEL,

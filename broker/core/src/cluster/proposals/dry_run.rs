@@ -10,7 +10,7 @@ use highwater_proto::internal::{AddPartitions, CreateTopic, EditAccess, Partitio
 
 use super::commands::{check_level, check_partitions, command, needed_level, outcome_to_result};
 use crate::cluster::metadata::{CHECKED_COMMANDS_LEVEL, Metadata};
-use crate::cluster::{Node, NodeId, SharedView, TopicView, topic_config};
+use crate::cluster::{Node, SharedView, TopicView, topic_config};
 use crate::error::BrokerError;
 
 /// A copy of the metadata that is never stored or published.
@@ -20,7 +20,7 @@ use crate::error::BrokerError;
 pub struct DryRun {
     metadata: Metadata,
     /// The new partitions that have a replica on every node, wherever they are placed.
-    on_every_node: Vec<Vec<NodeId>>,
+    on_every_node: Vec<PartitionPlacement>,
 }
 
 impl DryRun {
@@ -80,7 +80,7 @@ impl DryRun {
         let create = CreateTopic {
             name: name.to_owned(),
             id: format!("dry-run-{}", self.metadata.applied_index),
-            placements: self.place(node, partitions, replicas),
+            placements: self.place(partitions, replicas),
             config,
             ..CreateTopic::default()
         };
@@ -105,7 +105,7 @@ impl DryRun {
             name: topic.name.clone(),
             id: topic.id.clone(),
             partitions: partitions - added,
-            placements: self.place(node, added, replicas),
+            placements: self.place(added, replicas),
         };
         self.apply(node, Command::AddPartitions(add))
     }
@@ -118,7 +118,7 @@ impl DryRun {
         factor: u32,
     ) -> Result<(), BrokerError> {
         let topic = self.topic(name)?;
-        node.plan_replication_factor(&[], factor)?;
+        node.plan_replication_factor(&node.cluster_state(), &[], factor)?;
         topic_config::check_replicas(&topic.config, factor)
     }
 
@@ -128,13 +128,12 @@ impl DryRun {
     }
 
     /// Places partitions without balancing them, because no check depends on the chosen nodes.
-    fn place(&mut self, node: &Node, partitions: u32, replicas: usize) -> Vec<PartitionPlacement> {
-        let eligible = node.eligible_nodes(&self.metadata).racks;
-        let nodes: Vec<NodeId> = eligible.keys().copied().take(replicas).collect();
-        let placed = vec![nodes; partitions as usize];
-        if replicas >= eligible.len() {
+    fn place(&mut self, partitions: u32, replicas: usize) -> Vec<PartitionPlacement> {
+        let nodes = self.metadata.active_nodes().map(|node| node.id).take(replicas).collect();
+        let placed = vec![PartitionPlacement { nodes, is_pinned: false }; partitions as usize];
+        if replicas >= self.metadata.active_nodes().count() {
             self.on_every_node.extend_from_slice(&placed);
         }
-        placed.into_iter().map(|nodes| PartitionPlacement { nodes }).collect()
+        placed
     }
 }

@@ -105,7 +105,11 @@ impl Node {
 
     /// Returns the metadata leader's applied index, after the leader has proved its leadership.
     async fn read_index(&self) -> Option<u64> {
-        let request = GetMembersRequest { group_ids: vec![METADATA_GROUP], wants_proof: true };
+        let request = GetMembersRequest {
+            group_ids: vec![METADATA_GROUP],
+            wants_proof: true,
+            wants_loads: false,
+        };
         let (leader, view) = (self.metadata_leader(), self.shared_view());
         let response = if leader == self.id() {
             self.led_group_members(&request).await

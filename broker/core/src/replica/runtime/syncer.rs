@@ -69,6 +69,8 @@ struct State {
     delay: Option<Delay>,
     /// A sync is running on some thread. At most one runs at a time.
     running: bool,
+    /// The number of syncs that have begun.
+    begun: u64,
     /// A sync failed or was abandoned, so no further sync may run.
     is_aborted: bool,
 }
@@ -89,6 +91,7 @@ impl State {
     /// Takes the queued work and marks a sync as running.
     fn begin(&mut self) -> PendingSync {
         self.running = true;
+        self.begun += 1;
         std::mem::take(&mut self.pending)
     }
 }
@@ -193,6 +196,12 @@ impl Syncer {
         state.pending.points.remove(&group);
         state.pending.removed.push((group, done));
         self.wake_if_due(&state);
+    }
+
+    /// Returns the number of the sync that is running, if one is.
+    pub(crate) fn running(&self) -> Option<u64> {
+        let state = self.state.lock();
+        state.running.then_some(state.begun)
     }
 
     /// Stops the thread once the submitted work is done.

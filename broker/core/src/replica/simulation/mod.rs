@@ -44,12 +44,15 @@ use self::machine::{IterationEffects, Machine, RunConfig, SLICES_PER_TICK};
 use self::members::Placement;
 use self::network::{Network, Packet};
 use self::oracle::{Oracle, is_quorum};
-use self::plan::{Counters, Faults, GroupKind};
+use self::plan::{Faults, GroupKind};
 use super::options::PartitionSettings;
 
 pub use feature::{Cluster, Feature, Pending, Phase, poll_now};
 pub(crate) use history::Subject;
+pub(crate) use plan::Counters;
 pub use rpcs::{Address, Delivery, Rpcs};
+#[cfg(test)]
+pub(crate) use runs::env_or;
 pub use runs::{Runs, Workload};
 
 /// Slices per simulated second.

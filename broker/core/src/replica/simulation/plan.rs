@@ -140,7 +140,7 @@ impl FaultEvent {
 
 /// Event counts of a run, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counters(BTreeMap<&'static str, u64>);
+pub(crate) struct Counters(BTreeMap<&'static str, u64>);
 
 /// Expected events per simulated hour, for every kind of Raft group.
 pub(super) const EXPECTED: &[(&str, u64)] = &[
@@ -200,19 +200,19 @@ pub(super) const EXPECTED_FOR_PARTITIONS: &[(&str, u64)] = &[
 ];
 
 impl Counters {
-    pub(super) fn count(&mut self, label: &'static str) {
+    pub(crate) fn count(&mut self, label: &'static str) {
         self.add(label, 1);
     }
 
-    pub(super) fn add(&mut self, label: &'static str, times: u64) {
+    pub(crate) fn add(&mut self, label: &'static str, times: u64) {
         *self.0.entry(label).or_insert(0) += times;
     }
 
-    pub(super) fn get(&self, label: &str) -> u64 {
+    pub(crate) fn get(&self, label: &str) -> u64 {
         self.0.get(label).copied().unwrap_or(0)
     }
 
-    pub(super) fn add_all(&mut self, other: &Self) {
+    pub(crate) fn add_all(&mut self, other: &Self) {
         for (label, times) in &other.0 {
             self.add(label, *times);
         }
@@ -220,7 +220,7 @@ impl Counters {
 
     /// Returns the events that occurred less than half as often as expected. Events that are too
     /// rare for the simulated time are skipped, because they may be missing by chance.
-    pub(super) fn too_rare(&self, common: &[(&str, u64)], specific: &[(&str, u64)]) -> Vec<String> {
+    pub(crate) fn too_rare(&self, common: &[(&str, u64)], specific: &[(&str, u64)]) -> Vec<String> {
         const EXPECTED_COUNT_MIN: u64 = 10;
         let seconds = self.get("simulated seconds");
         let expected = common.iter().chain(specific);

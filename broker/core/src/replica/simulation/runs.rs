@@ -178,6 +178,6 @@ fn run(mut world: World, seconds: u64) -> Result<World, String> {
     }
 }
 
-fn env_or(name: &str, default: u64) -> u64 {
+pub(crate) fn env_or(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|value| value.parse().ok()).unwrap_or(default)
 }

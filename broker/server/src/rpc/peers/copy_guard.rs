@@ -14,6 +14,8 @@ use tokio::time::timeout;
 
 use super::dial::Dialer;
 use super::probe::ProbeError;
+use super::routes::Route;
+use crate::cluster::NodeId;
 
 /// How long the address of a possible original may take to accept a connection. After a move it is
 /// usually dead, and this delays the first connection to each peer.
@@ -33,8 +35,9 @@ pub(crate) struct CopyGuard {
     pub(super) instance: u64,
     /// The ID of the data directory, once it is open.
     incarnation: watch::Sender<Option<String>>,
-    /// Final, so that a restart of the original does not let the copy in.
-    verdicts: Mutex<HashMap<String, Verdict>>,
+    /// By address and relay, because a relay may know another address for the same node ID. Final,
+    /// so that a restart of the original does not let the copy in.
+    verdicts: Mutex<HashMap<(String, Option<NodeId>), Verdict>>,
 }
 
 impl CopyGuard {
@@ -49,18 +52,29 @@ impl CopyGuard {
     }
 
     /// Fails if the node at `address` takes another running process for this node. `dialer` must
-    /// not be guarded.
-    pub(super) async fn check(&self, dialer: &Dialer, address: &str) -> io::Result<()> {
-        if !self.verdicts.lock().contains_key(address) {
-            self.examine(dialer, address).await?;
+    /// not be guarded, and must keep to the route of the connection, which goes through `relay`.
+    pub(super) async fn check(
+        &self,
+        dialer: &Dialer,
+        address: &str,
+        relay: Option<NodeId>,
+    ) -> io::Result<()> {
+        let key = (address.to_owned(), relay);
+        if !self.verdicts.lock().contains_key(&key)
+            && let Some(verdict) = self.examine(dialer, address).await?
+        {
+            self.verdicts.lock().entry(key.clone()).or_insert(verdict);
         }
-        match self.verdicts.lock().get(address) {
-            Some(Verdict::PeerOfOriginal(original)) => Err(io::Error::other(explain(original))),
-            Some(Verdict::Peer) | None => Ok(()),
+        let verdicts = self.verdicts.lock();
+        for key in [key, (address.to_owned(), None)] {
+            if let Some(Verdict::PeerOfOriginal(original)) = verdicts.get(&key) {
+                return Err(io::Error::other(explain(original)));
+            }
         }
+        Ok(())
     }
 
-    async fn examine(&self, dialer: &Dialer, address: &str) -> io::Result<()> {
+    async fn examine(&self, dialer: &Dialer, address: &str) -> io::Result<Option<Verdict>> {
         let mut changes = self.incarnation.subscribe();
         let opened = changes.wait_for(Option::is_some).await.map(|it| it.clone());
         let incarnation = opened.ok().flatten().expect("the guard holds the sender");
@@ -68,14 +82,16 @@ impl CopyGuard {
             Ok((_, report)) => report,
             Err(error @ ProbeError::Silent) => return Err(io::Error::other(error)),
             // The caller's request fails likewise, and reports the cause.
-            Err(_) => return Ok(()),
+            Err(_) => return Ok(None),
         };
         // A peer that does not know this directory rejects it anyway.
         let Some(own) = peer.members.iter().find(|node| node.incarnation == incarnation) else {
-            return Ok(());
+            return Ok(None);
         };
         let mut verdict = Verdict::Peer;
-        if let Some(members) = self.members_of_original(dialer, own).await {
+        if let Some(members) =
+            self.members_of_original(&dialer.with_route(Route::direct()), own).await
+        {
             let foreign = Verdict::PeerOfOriginal(own.internal_address.clone());
             // Another copy has the same record of this node, but is not where the original has it.
             let is_peer = |node: &NodeImage| {
@@ -90,11 +106,10 @@ impl CopyGuard {
                 tracing::warn!("{}", explain(&own.internal_address));
             }
             for node in members {
-                verdicts.entry(node.internal_address).or_insert_with(|| foreign.clone());
+                verdicts.entry((node.internal_address, None)).or_insert_with(|| foreign.clone());
             }
         }
-        self.verdicts.lock().entry(address.to_owned()).or_insert(verdict);
-        Ok(())
+        Ok(Some(verdict))
     }
 
     /// Returns the members that another broker with this data directory reports, if one runs at the
@@ -119,4 +134,24 @@ fn explain(original: &str) -> String {
          of that node's cluster; to run a copy of the cluster, list only the copies in --seeds; to \
          move the node, stop the original and restart this one"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::Tasks;
+
+    #[tokio::test]
+    async fn relay_opens_no_way_to_a_peer_of_the_original() {
+        let dialer = Dialer::new(None, Tasks::new(tokio::runtime::Handle::current()));
+        let guard = CopyGuard::new();
+        guard.verdicts.lock().extend([
+            (("peer".to_owned(), None), Verdict::PeerOfOriginal("original".to_owned())),
+            (("peer".to_owned(), Some(3)), Verdict::Peer),
+        ]);
+        for relay in [None, Some(3)] {
+            let why = guard.check(&dialer, "peer", relay).await.unwrap_err().to_string();
+            assert!(why.contains("is a copy of the node that is running at original"), "{why}");
+        }
+    }
 }

@@ -1,5 +1,5 @@
-//! Opens HTTP/2 connections to other nodes, and verifies that the peer's certificate is for the
-//! intended node.
+//! Opens HTTP/2 connections to other nodes on their current routes, and verifies that the peer's
+//! certificate is for the intended node.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,6 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsStream;
 use tokio_rustls::rustls::pki_types::{IpAddr, Ipv4Addr, ServerName};
 use tonic::ConnectError;
 use tonic::transport::{Channel, Endpoint, Error};
@@ -22,10 +21,12 @@ use tower::util::ServiceFn;
 use super::copy_guard::CopyGuard;
 use super::failures::tls_error;
 use super::inline_executor::InlineExecutor;
+use super::routes::{Route, RouteTable, Wire};
+use super::tunnels;
 use crate::cluster::NodeId;
 use crate::config::{InternalTlsMode, TlsStage};
 use crate::env::Tasks;
-use crate::net::{CachingResolver, NodeTls, PlainOrTls, TLS_ALERT_RECORD};
+use crate::net::{CachingResolver, NodeTls, TLS_ALERT_RECORD, certified_node};
 use crate::rpc::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HTTP2_PREFACE, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
     STREAM_WINDOW_BYTES,
@@ -40,7 +41,7 @@ pub(super) type NodesAt = Box<dyn Fn(&str) -> Vec<NodeId> + Send + Sync>;
 /// The only connector type, because tonic compiles a separate HTTP/2 client for each such type. The
 /// connector is passed to `Channel` directly, since `Endpoint` would wrap it in two more types.
 type Connector = ServiceFn<Box<dyn FnMut(Uri) -> Connecting + Send + Sync>>;
-type Connecting = BoxFuture<'static, Result<TokioIo<PlainOrTls>, ConnectError>>;
+type Connecting = BoxFuture<'static, Result<TokioIo<Box<dyn Wire>>, ConnectError>>;
 
 /// Opens connections to other nodes.
 #[derive(Clone)]
@@ -52,6 +53,9 @@ pub(crate) struct Dialer {
     executor: Option<InlineExecutor>,
     sockets: HttpConnector<CachingResolver>,
     guard: Option<Arc<CopyGuard>>,
+    routes: Arc<RouteTable>,
+    /// Used instead of `routes`.
+    route: Option<Route>,
     stream_window_bytes: u32,
     connection_window_bytes: u32,
 }
@@ -68,6 +72,8 @@ impl Dialer {
             executor: None,
             sockets,
             guard: None,
+            routes: Arc::default(),
+            route: None,
             stream_window_bytes: STREAM_WINDOW_BYTES,
             connection_window_bytes: CONNECTION_WINDOW_BYTES,
         }
@@ -99,6 +105,16 @@ impl Dialer {
         Self { stage, ..self.clone() }
     }
 
+    /// Returns a dialer that ignores the route table, and takes this route.
+    pub(super) fn with_route(&self, route: Route) -> Self {
+        Self { route: Some(route), ..self.clone() }
+    }
+
+    /// Returns the route table, which the dialer shares with its clones.
+    pub(super) fn routes(&self) -> &RouteTable {
+        &self.routes
+    }
+
     pub(super) fn stage(&self) -> TlsStage {
         self.stage
     }
@@ -126,45 +142,72 @@ impl Dialer {
             let (dialer, to, nodes) = (dialer.clone(), to.clone(), nodes_at(&to));
             // This error type lets callers recognize that nothing was sent.
             let not_sent = |error: io::Error| ConnectError(error.into());
-            async move { dialer.open_guarded(&to, &nodes).await.map_err(not_sent) }.boxed()
+            let open = async move { dialer.open_guarded(&to, &nodes).await };
+            open.map(move |opened| opened.map(TokioIo::new).map_err(not_sent)).boxed()
         };
         tower::service_fn(Box::new(connect))
     }
 
-    async fn open_guarded(
-        &self,
-        address: &str,
-        nodes: &[NodeId],
-    ) -> io::Result<TokioIo<PlainOrTls>> {
+    async fn open_guarded(&self, address: &str, nodes: &[NodeId]) -> io::Result<Box<dyn Wire>> {
+        let route = self.route_to(address);
         // First, so that a dead address costs one timeout.
-        let connection = self.open(address, nodes).await?;
-        if let Some(guard) = &self.guard {
-            guard.check(&Self { guard: None, executor: None, ..self.clone() }, address).await?;
-        }
+        let connection = self.open_on(&route, address, nodes).await?;
+        self.check_guard(route, address).await?;
         Ok(connection)
     }
 
+    /// Opens a direct TCP connection for a tunnel of another node.
+    pub(super) async fn open_guarded_socket(&self, address: &str) -> io::Result<TcpStream> {
+        let socket = self.open_socket(address).await?;
+        self.check_guard(Route::direct(), address).await?;
+        Ok(socket)
+    }
+
+    async fn check_guard(&self, route: Route, address: &str) -> io::Result<()> {
+        let Some(guard) = &self.guard else { return Ok(()) };
+        let relay = route.relay().map(|relay| relay.id);
+        let unguarded = Self { guard: None, executor: None, ..self.with_route(route) };
+        guard.check(&unguarded, address, relay).await
+    }
+
+    fn route_to(&self, address: &str) -> Route {
+        self.route.clone().unwrap_or_else(|| self.routes.to(address))
+    }
+
+    async fn open(&self, address: &str, nodes: &[NodeId]) -> io::Result<Box<dyn Wire>> {
+        self.open_on(&self.route_to(address), address, nodes).await
+    }
+
     /// Opens a connection. Name resolution, connecting and the TLS handshake each have a timeout.
-    async fn open(&self, address: &str, nodes: &[NodeId]) -> io::Result<TokioIo<PlainOrTls>> {
-        let stream = self.open_socket(address).await?;
+    async fn open_on(
+        &self,
+        route: &Route,
+        address: &str,
+        nodes: &[NodeId],
+    ) -> io::Result<Box<dyn Wire>> {
+        let stream = match route.relay() {
+            None => route.attach(self.open_socket(address).await?),
+            Some(relay) => {
+                let direct = Self { executor: None, ..self.with_route(Route::direct()) };
+                let connected = direct.connect(&relay.address, Some(relay.id)).await;
+                route.attach(tunnels::open(connected, relay, &self.tasks).await?)
+            }
+        };
         let Some(tls) = self.tls.as_ref().filter(|_| self.stage.dials_tls()) else {
-            return Ok(TokioIo::new(PlainOrTls::Plain(stream)));
+            return Ok(stream);
         };
         // The server name is neither sent nor verified: the node id in the certificate is checked
         // instead.
         let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([0, 0, 0, 0])));
         let handshake = tls.connector().connect(name, stream);
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, handshake).await??;
-        let transport = PlainOrTls::Tls(Box::new(TlsStream::Client(stream)));
-        let found = transport.node().map_err(io::Error::other)?;
-        match found {
-            Some(found) if !nodes.is_empty() && !nodes.contains(&found) => {
-                Err(io::Error::other(format!(
-                    "the certificate at {address} is node {found}'s, but node {nodes:?} was expected"
-                )))
-            }
-            _ => Ok(TokioIo::new(transport)),
+        let found = certified_node(stream.get_ref().1).map_err(io::Error::other)?;
+        if !nodes.is_empty() && !nodes.contains(&found) {
+            return Err(io::Error::other(format!(
+                "the certificate at {address} is node {found}'s, but node {nodes:?} was expected"
+            )));
         }
+        Ok(Box::new(stream))
     }
 
     pub(super) async fn open_socket(&self, address: &str) -> io::Result<TcpStream> {
@@ -185,7 +228,7 @@ impl Dialer {
 
     /// Whether the listener at `address` follows the TLS handshake with an alert.
     pub(super) async fn is_certificate_rejected(&self, address: &str) -> bool {
-        let first_byte = async { self.open(address, &[]).await?.into_inner().read_u8().await };
+        let first_byte = async { self.open(address, &[]).await?.read_u8().await };
         let outcome = tokio::time::timeout(CONNECT_TIMEOUT, first_byte).await;
         matches!(outcome, Ok(Err(error)) if tls_error(&error).is_some())
     }
@@ -262,7 +305,7 @@ mod tests {
             for accepted in [&[9][..], &[3, 9], &[]] {
                 dialer.open(&address, accepted).await.unwrap();
             }
-            let why = dialer.open(&address, &[3]).await.unwrap_err().to_string();
+            let why = dialer.open(&address, &[3]).await.map(drop).unwrap_err().to_string();
             assert!(why.contains("is node 9's"), "{why}");
         };
         tokio::select! {

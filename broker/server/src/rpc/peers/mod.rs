@@ -17,7 +17,10 @@ mod peer_streams;
 mod preflight;
 mod probe;
 mod raft_transport;
+mod route_finder;
+mod routes;
 mod sender;
+mod tunnels;
 mod work_links;
 
 pub(crate) use copy_guard::CopyGuard;
@@ -27,4 +30,5 @@ pub(crate) use peer_calls::GrpcPeerCalls;
 pub(crate) use peer_streams::GrpcPeerStreams;
 pub(crate) use preflight::Preflight;
 pub(super) use raft_transport::RaftTransport;
+pub(super) use tunnels::RelayService;
 pub(super) use work_links::{GrpcWorkLinks, LINKS_PER_CONNECTION_MAX};

@@ -8,6 +8,7 @@ pub(super) const RESOLVE_PARTITIONS: &str =
 pub(super) const READ_PARTITIONS: &str = "/highwater.internal.v1.CursorNodeService/ReadPartitions";
 pub(super) const CALL_MIRROR: &str = "/highwater.internal.v1.MirrorNodeService/Call";
 pub(super) const CALL_REMOTE: &str = "/highwater.internal.v1.RemoteNodeService/Call";
+pub(super) const TUNNEL: &str = "/highwater.internal.v1.RelayService/Tunnel";
 pub(super) const WORK: &str = "/highwater.internal.v1.QueueNodeService/Work";
 
 macro_rules! node_methods {

@@ -19,6 +19,7 @@ use tonic::{Request, Status};
 use super::dial::Dialer;
 use super::failures::{peer_error, was_not_sent};
 use super::peer_streams::GrpcPeerStreams;
+use super::routes::Route;
 use super::{node_methods, sender};
 use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::error::BrokerError;
@@ -41,15 +42,15 @@ const PAUSE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The additional time allowed for a test of the object store.
 const REMOTE_CHECK_MAX: Duration = Duration::from_secs(10);
 
-/// The limit on cached channels. There are few nodes, but their addresses may change.
-const CHANNELS_MAX: usize = 64;
+/// The limit on cached channels. A node takes up to two, and its address may change.
+const CHANNELS_MAX: usize = 1_024;
 
 /// [`PeerCalls`] over gRPC.
 pub(crate) struct GrpcPeerCalls {
     dialer: Dialer,
     /// Provides this node's identity and the peers' addresses.
     streams: Arc<GrpcPeerStreams>,
-    channels: Mutex<HashMap<(String, ExpectedPeer), Channel>>,
+    channels: Mutex<HashMap<(String, ExpectedPeer), (Route, Channel)>>,
 }
 
 /// The node whose certificate the peer must present.
@@ -70,7 +71,9 @@ impl GrpcPeerCalls {
     fn channel(&self, address: &str, expected: ExpectedPeer) -> Result<Channel, PeerError> {
         let mut channels = self.channels.lock();
         let key = (address.to_owned(), expected);
-        if let Some(channel) = channels.get(&key) {
+        if let Some((route, channel)) = channels.get(&key)
+            && !route.is_replaced()
+        {
             return Ok(channel.clone());
         }
         if channels.len() >= CHANNELS_MAX {
@@ -84,7 +87,7 @@ impl GrpcPeerCalls {
         let channel = self.dialer.channel(address, nodes_at).map_err(|error| {
             PeerError::Unreachable { address: address.to_owned(), why: error.to_string() }
         })?;
-        channels.insert(key, channel.clone());
+        channels.insert(key, (self.dialer.routes().to(address), channel.clone()));
         Ok(channel)
     }
 

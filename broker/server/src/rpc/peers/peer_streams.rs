@@ -204,6 +204,10 @@ impl PeerStreams for GrpcPeerStreams {
         *current = next;
     }
 
+    fn relayed_peers(&self) -> Vec<NodeId> {
+        self.dialer.routes().relayed_peers()
+    }
+
     fn close(&self) {
         self.peers.write().clear();
         self.events.send_replace(None);
@@ -232,10 +236,15 @@ impl Connection {
         let mut backoff = BACKOFF;
         let mut last_error = String::new();
         loop {
-            let outcome = self.exchange(events.as_ref(), &mut backoff).await;
+            let route = self.dialer.routes().to(&self.address);
+            let outcome = tokio::select! {
+                outcome = self.exchange(events.as_ref(), &mut backoff) => outcome,
+                () = route.replaced() => Err("its route has changed".to_owned()),
+            };
             let was_connected = self.slot.write().take().is_some();
             events.unreachable(self.node);
-            if was_connected {
+            // A change of route is no sign that the peer has exited.
+            if was_connected && !route.is_replaced() {
                 events.broke(self.node);
             }
             let why = outcome.map_or_else(|why| why, |()| "the peer closed the stream".to_owned());

@@ -81,10 +81,9 @@ impl WorkLinks for GrpcWorkLinks {
 
 impl GrpcWorkLinks {
     pub(in crate::rpc) fn new(servers: &Servers) -> Arc<Self> {
-        let dialer = Dialer::new(servers.tls.nodes.clone(), servers.service.tasks.clone());
         Arc::new(Self {
             context: ListenerContext::new(Arc::clone(&servers.service), DEFAULT_LISTENER),
-            dialer: dialer.guarded_by(Arc::clone(&servers.copy_guard)),
+            dialer: servers.dialer.clone(),
             closing: servers.closing.clone(),
             connections: Mutex::default(),
         })

@@ -14,7 +14,7 @@ use crate::service::is_internal;
 /// The `call` of a principal that uses the Kafka protocol.
 pub(crate) const KAFKA_CALL: &str = "Kafka";
 /// Replaces the name of a topic that the caller may not see. It is not a valid topic name.
-const HIDDEN_TOPIC: &str = "(hidden)";
+pub(crate) const HIDDEN_TOPIC: &str = "(hidden)";
 
 /// An authorized creation or deletion of a topic.
 pub(in crate::service) struct Grant {

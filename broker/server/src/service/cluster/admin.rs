@@ -101,6 +101,9 @@ impl ClusterService {
     ) -> Result<v1::RebalanceResponse, BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let (moves, started) = node.rebalance(execute).await?;
+        if started > 0 {
+            self.audit_cluster_change(principal, format!("moves started: {started}"));
+        }
         let moves = moves.into_iter().map(|planned| v1::PlannedMove {
             topic: self.authorizer.reported_name(principal, &planned.topic),
             partition: planned.partition,

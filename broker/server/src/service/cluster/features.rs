@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use highwater_proto::v1;
 
 use super::ClusterService;
-use crate::access::{Principal, Resource};
+use crate::access::Principal;
 use crate::cluster::FEATURE_LEVEL;
 use crate::error::BrokerError;
 
@@ -104,7 +104,7 @@ impl ClusterService {
         let (from, to) = node.finalize(request.validate_only).await?;
         if from != to && !request.validate_only {
             let change = format!("feature level {from} -> {to}");
-            self.authorizer.audit_change(principal, Resource::Cluster.to_string(), change);
+            self.audit_cluster_change(principal, change);
         }
         Ok(v1::FinalizeUpgradeResponse { previous_feature_level: from, feature_level: to })
     }

@@ -1,6 +1,7 @@
 //! Nodes, leadership, replica placement and feature levels.
 
 mod admin;
+mod balance;
 pub(super) mod features;
 mod internal_tls;
 pub(super) mod leadership;

@@ -1,25 +1,34 @@
 //! Reports the cluster's health, and whether it is safe to continue a maintenance operation.
 //!
-//! Problems are human-readable, and are flagged if they need an operator. A dead node is one
-//! problem, however many partitions it affects.
+//! Problems are human-readable, and are flagged if they need an operator. A dead node, a broken
+//! link or a stalled disk is one problem, however many partitions it affects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_proto::v1;
 
 use super::MonitoringService;
-use super::outages::{Availability, DeadNode, Outage, is_explained, is_leaderless};
+use super::isolation::Isolation;
+use super::node_faults::NodeFaults;
+use super::outages::{Availability, DeadNode, Outage};
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{FAULT_TOLERANT_REPLICAS, NodeId, SharedView, TopicView};
+use crate::cluster::{
+    FAULT_TOLERANT_REPLICAS, NodeId, NodeReports, Obstacle, SharedView, TopicView, Urgency,
+};
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
 use crate::service::count;
 
 /// Problems are reported only if a second check after this delay also finds a problem. The second
 /// check filters out replicas that are one heartbeat behind.
-const RECHECK_DELAY: std::time::Duration = std::time::Duration::from_millis(300);
+const RECHECK_DELAY: Duration = Duration::from_millis(300);
+/// How long a check waits for the report on racks and balance.
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Maximum number of problems that are listed, apart from dead nodes. The rest are only counted.
+const PROBLEMS_LISTED_MAX: usize = 100;
 /// Maximum number of topics that a notice names. The rest are only counted.
 const TOPICS_NAMED_MAX: usize = 100;
 
@@ -33,17 +42,23 @@ pub(crate) enum Severity {
     PartlyDown,
     /// No partition has a leader.
     Down,
+    /// The responding node reaches no majority, and cannot tell.
+    Isolated,
 }
+
+/// Partitions, each as its topic's name and its number.
+type PartitionNames<'a> = HashSet<(&'a str, u32)>;
 
 /// What a health check found, before permissions are applied to the names in it.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     /// The nodes that were considered alive when the check began.
     pub(super) live_nodes: Vec<NodeId>,
+    isolation: Option<Isolation>,
     outages: Vec<Outage>,
-    /// The problems of nodes and of the metadata group.
+    /// The problems of nodes, of links and of the metadata group.
     problems: Vec<String>,
-    /// The partitions with a problem that no outage explains, each with its topic's name.
+    /// The partitions with a problem that no other explains, each with its topic's name.
     partitions: Vec<(String, v1::Partition)>,
     availability: Availability,
     under_replicated: u32,
@@ -51,12 +66,19 @@ pub(super) struct Findings {
     fragile_topics: BTreeMap<usize, Vec<Arc<TopicView>>>,
     /// The transactions that have held readers back for long.
     transactions: Vec<v1::TransactionDescription>,
+    /// Whether the metadata group and every running node responded.
+    can_survey: bool,
+    obstacles: Vec<Obstacle>,
+    /// Why `obstacles` is unknown.
+    balance_failure: Option<String>,
 }
 
 /// The result of a health check.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     pub(crate) dead_nodes: Vec<DeadNode>,
+    /// Present instead of `dead_nodes` if the responding node is isolated: the nodes that may be dead.
+    out_of_reach: Option<Vec<NodeId>>,
     /// The problems that the dead nodes do not explain.
     pub(crate) problems: Vec<v1::HealthProblem>,
     pub(crate) in_progress: Vec<String>,
@@ -78,6 +100,8 @@ impl Health {
             self.availability;
         if self.is_healthy() {
             Severity::Healthy
+        } else if self.out_of_reach.is_some() {
+            Severity::Isolated
         } else if leaderless_partitions == 0 && !is_metadata_leaderless {
             Severity::Degraded
         } else if leaderless_partitions < partitions {
@@ -104,7 +128,7 @@ impl Health {
         dead_nodes.chain(self.problems.iter().cloned())
     }
 
-    fn problem(&mut self, text: impl Into<String>) {
+    pub(super) fn problem(&mut self, text: impl Into<String>) {
         self.problems.push(v1::HealthProblem { text: text.into(), needs_operator: false });
     }
 
@@ -112,17 +136,29 @@ impl Health {
     fn operator_problem(&mut self, text: impl Into<String>) {
         self.problems.push(v1::HealthProblem { text: text.into(), needs_operator: true });
     }
+
+    /// Replaces the problems beyond [`PROBLEMS_LISTED_MAX`] by their number.
+    fn limit_problems(&mut self) {
+        if self.problems.len() > PROBLEMS_LISTED_MAX {
+            let omitted = self.problems.split_off(PROBLEMS_LISTED_MAX);
+            self.problems.push(v1::HealthProblem {
+                text: format!("and {} more problems", omitted.len()),
+                needs_operator: omitted.iter().any(|problem| problem.needs_operator),
+            });
+        }
+    }
 }
 
 impl From<Health> for v1::GetHealthResponse {
     fn from(health: Health) -> Self {
         let problems = health.all_problems().map(|problem| problem.text).collect();
+        let dead_nodes = health.dead_nodes.iter().map(|node| node.id);
         Self {
             healthy: health.is_healthy(),
             problems,
             leaderless_partitions: count(health.availability.leaderless_partitions),
             under_replicated_partitions: health.under_replicated,
-            dead_nodes: health.dead_nodes.iter().map(|node| node.id).collect(),
+            dead_nodes: dead_nodes.chain(health.out_of_reach.into_iter().flatten()).collect(),
             in_progress: health.in_progress.into_iter().chain(health.notices).collect(),
         }
     }
@@ -160,15 +196,42 @@ impl MonitoringService {
 
     /// Examines the cluster, and once more if there is a problem.
     pub(super) async fn examine_twice(&self) -> Findings {
-        let first = self.examine().await;
-        if first.outages.is_empty() && first.problems.is_empty() && first.partitions.is_empty() {
-            return first;
+        let first = self.examine(None).await;
+        let mut found = if !first.outages.is_empty() || !first.problems.is_empty() {
+            tokio::time::sleep(RECHECK_DELAY).await;
+            self.examine(None).await
+        } else if !first.partitions.is_empty() {
+            // While the cluster balances itself, some partition is always changing its leader or
+            // its members. Only one that is unhealthy both times has a problem.
+            tokio::time::sleep(self.node.leader_settling_time().max(RECHECK_DELAY)).await;
+            let suspects = first.partitions.iter().map(|(topic, it)| (&**topic, it.partition));
+            self.examine(Some(&suspects.collect())).await
+        } else {
+            first
+        };
+        if found.can_survey {
+            match self.balance_obstacles().await {
+                Ok(obstacles) => found.obstacles = obstacles,
+                Err(why) => found.balance_failure = Some(why),
+            }
         }
-        tokio::time::sleep(RECHECK_DELAY).await;
-        self.examine().await
+        found
     }
 
-    async fn examine(&self) -> Findings {
+    async fn balance_obstacles(&self) -> Result<Vec<Obstacle>, String> {
+        // A slow report finishes in its own task, and the node keeps it for the next check.
+        let node = self.node.clone();
+        let report = self.tasks.spawn(async move { node.balance_report().await });
+        match tokio::time::timeout(BALANCE_TIMEOUT, report).await {
+            Ok(Ok(Ok(report))) => Ok(report.obstacles.clone()),
+            Ok(Ok(Err(error))) => Err(error.to_string()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_elapsed) => Err("the report is not ready yet".to_owned()),
+        }
+    }
+
+    /// With `suspects`, other partitions have a problem only if a node's fault affects them.
+    async fn examine(&self, suspects: Option<&PartitionNames<'_>>) -> Findings {
         let mut found = Findings { live_nodes: self.cluster.live_nodes(), ..Findings::default() };
         if self.node.shared_view().cluster_id.is_empty() {
             found.problems.push("the responding node has not joined a cluster yet".to_owned());
@@ -178,38 +241,62 @@ impl MonitoringService {
         }
         let metadata_group = self.node.check_metadata_group().await;
         let view = self.node.shared_view();
-        let (nodes, wrong_directories, quarantined, partitions, transactions) = futures::join!(
+        let (nodes, probes, quarantined, partitions, transactions) = futures::join!(
             self.node.node_reports(),
-            self.node.wrong_directories(),
+            self.node.probe_silent_addresses(),
             self.partitions.quarantined_metadata_replicas(),
             self.partitions.all_partitions(),
             self.transaction_service.long_open_transactions()
         );
-        let (dead, awaited) = (nodes.unreachable, self.node.awaited_nodes());
-        for node in dead.iter().filter_map(|node| view.nodes.get(node)) {
-            let wrong = wrong_directories.iter().find(|(id, _)| *id == node.id).map(|(_, it)| *it);
-            found.outages.push(Outage::new(node.clone(), awaited.contains(&node.id), wrong));
+        // A majority of the voters suffices, even if most members are gone.
+        if metadata_group.is_err() && !nodes.has_majority() {
+            found.isolation = Isolation::examine(&view, &nodes.dead, &probes).await;
         }
+        let awaited = self.node.awaited_nodes();
+        if found.isolation != Some(Isolation::CutOff) {
+            for node in nodes.dead.iter().filter_map(|node| view.nodes.get(node)) {
+                let wrong = probes.wrong_directories.iter().find(|(id, _)| *id == node.id);
+                let is_awaited = awaited.contains(&node.id);
+                found.outages.push(Outage::new(node.clone(), is_awaited, wrong.map(|(_, it)| *it)));
+            }
+            self.examine_partitions(&view, &nodes, partitions, suspects, &mut found);
+        }
+        if let Some(isolation) = found.isolation {
+            found.problems.push(isolation.describe(self.node.id(), &nodes.dead));
+            return found;
+        }
+        found.can_survey = metadata_group.is_ok() && nodes.unresponsive.is_empty();
         let problems = &mut found.problems;
-        for node in awaited.iter().filter(|node| !dead.contains(node)) {
+        problems.extend(nodes.network_problems());
+        for node in awaited.iter().filter(|node| !nodes.dead.contains(node)) {
             problems.push(format!(
                 "node {node} has not joined yet: start it with an empty data directory"
             ));
         }
-        found.availability.is_metadata_leaderless = metadata_group.is_err();
+        let leader = self.node.metadata_leader();
         match metadata_group {
-            Ok(voters) => problems.extend(voters.shortfall(&dead)),
-            Err(why) if dead.is_empty() => problems.push(format!(
-                "the metadata group has no responding leader ({why}): topics cannot be changed"
-            )),
-            // The lines of the dead nodes report it.
-            Err(_) => {}
+            Ok(voters) => {
+                let has_failed =
+                    |node: &NodeId| nodes.has_failed(*node) || nodes.is_severed(leader, *node);
+                let failed: Vec<NodeId> = view.nodes.keys().copied().filter(has_failed).collect();
+                problems.extend(voters.shortfall(&failed));
+            }
+            // The other nodes reach it, and the line of its link or node reports that this one cannot.
+            Err(_) if nodes.unresponsive.contains(&leader) => {}
+            Err(why) => {
+                found.availability.is_metadata_leaderless = true;
+                // Otherwise the lines of the dead nodes report it.
+                if nodes.dead.is_empty() {
+                    problems.push(format!(
+                        "the metadata group has no responding leader ({why}): topics cannot be changed"
+                    ));
+                }
+            }
         }
         problems.extend(quarantined.iter().map(|it| quarantine_line("the metadata group", it)));
         let groups = self.groups.problems().into_iter().map(|why| (self.node.id(), why));
         let node_problems = nodes.problems.into_iter().chain(groups);
         problems.extend(node_problems.map(|(node, why)| format!("node {node}: {why}")));
-        self.examine_partitions(&view, &dead, partitions, &mut found);
         let growing = self.node.topics_missing_replicas();
         let is_growing = |name: &String| growing.binary_search_by(|it| it.topic.cmp(name)).is_ok();
         found.fragile_topics = fragile_topics(&view, is_growing);
@@ -217,27 +304,36 @@ impl MonitoringService {
         found
     }
 
-    /// Counts the partitions with a problem, and keeps those that the `dead` nodes do not explain.
+    /// Counts the partitions with a problem, and keeps those that the nodes' faults do not explain.
     fn examine_partitions(
         &self,
         view: &SharedView,
-        dead: &[NodeId],
+        nodes: &NodeReports,
         partitions: Vec<(String, v1::Partition)>,
+        suspects: Option<&PartitionNames<'_>>,
         found: &mut Findings,
     ) {
+        let faults = NodeFaults {
+            dead: &nodes.dead,
+            unresponsive: &nodes.unresponsive,
+            stalled: &nodes.stalled,
+            is_severed: &|a, b| nodes.is_severed(a, b),
+        };
         found.availability.partitions = partitions.len();
         for (topic, partition) in partitions {
-            let is_affected = partition.replicas.iter().any(|node| dead.contains(node));
-            if partition.state() == v1::PartitionState::Healthy && !is_affected {
+            let is_sound = partition.state() == v1::PartitionState::Healthy
+                || faults.hide(&partition)
+                || suspects.is_some_and(|it| !it.contains(&(&*topic, partition.partition)));
+            if is_sound && !faults.affect(&partition) && partition.quarantined.is_empty() {
                 continue;
             }
-            let is_leaderless = is_leaderless(&partition, dead);
+            let is_leaderless = faults.is_leaderless(&partition);
             found.availability.leaderless_partitions += usize::from(is_leaderless);
             found.under_replicated += u32::from(!is_leaderless);
             found.outages.iter_mut().for_each(|it| it.count(&topic, &partition, is_leaderless));
             let is_lost =
                 is_leaderless && self.lost_majority(view, &topic, partition.partition).is_some();
-            if is_lost || !is_explained(&partition, dead) {
+            if is_lost || !faults.explain(&partition) {
                 found.partitions.push((topic, partition));
             }
         }
@@ -260,23 +356,28 @@ impl MonitoringService {
         if view.cluster_id.is_empty() {
             return health;
         }
-        for (topic, partition) in &found.partitions {
-            self.report_partition(&view, topic, &name(topic), partition, &mut health);
-        }
-        // In this order, replicas that are assigned between the two steps are not missed.
-        self.report_missing_replicas(&view, name, &mut health);
-        health.in_progress.extend(self.node.in_progress_with_names(name));
-        health.notices = self.node.other_clusters();
         for (node, why) in self.cluster.tls_mismatches() {
             if let Some(dead) = health.dead_nodes.iter_mut().find(|dead| dead.id == node) {
                 dead.remedy = "It is running: correct the internal_tls.mode mismatch.".to_owned();
             }
             health.operator_problem(why);
         }
-        let fragile = found.fragile_topics.iter();
-        health.advice = fragile
-            .map(|(replicas, topics)| fragile_topic_notice(&view, *replicas, topics, name))
-            .collect();
+        if found.isolation.is_some() {
+            health.out_of_reach = Some(health.dead_nodes.drain(..).map(|node| node.id).collect());
+            return health;
+        }
+        report_balance(found, name, &mut health);
+        for (topic, partition) in &found.partitions {
+            self.report_partition(&view, topic, &name(topic), partition, &mut health);
+        }
+        // In this order, replicas that are assigned between the two steps are not missed.
+        self.report_missing_replicas(&view, name, &mut health);
+        health.in_progress.extend(self.node.in_progress_with_names(name));
+        health.limit_problems();
+        health.notices = self.node.other_clusters();
+        for (replicas, topics) in &found.fragile_topics {
+            health.advice.push(fragile_topic_notice(&view, *replicas, topics, name));
+        }
         health.advice.extend(self.config.schedules.paused.then(|| PAUSED_NOTICE.to_owned()));
         for transaction in &found.transactions {
             let notice = self.transaction_service.long_open_notice(principal, transaction);
@@ -351,39 +452,6 @@ impl MonitoringService {
         }
     }
 
-    /// Checks whether a node can be stopped: the cluster keeps serving, and nothing depends on that
-    /// node alone.
-    pub(crate) async fn health_without(
-        &self,
-        principal: &Principal,
-        node: NodeId,
-    ) -> Result<Health, BrokerError> {
-        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
-        let view = self.node.shared_member_view()?;
-        if !view.nodes.contains_key(&node) {
-            let known: Vec<String> = view.nodes.keys().map(ToString::to_string).collect();
-            return Err(BrokerError::InvalidArgument {
-                field: "without_node_id".into(),
-                why: format!("there is no node {node}; the cluster has nodes {}", known.join(", ")),
-            });
-        }
-        let mut health = Health::default();
-        if let Err(why) = self.node.catch_up_with_metadata().await {
-            health.problem(format!("the metadata group has no responding leader ({why})"));
-            return Ok(health);
-        }
-        for why in self
-            .node
-            .shutdown_blockers_with_names(node, |topic| {
-                self.authorizer.reported_name(principal, topic)
-            })
-            .await
-        {
-            health.problem(why);
-        }
-        Ok(health)
-    }
-
     /// Returns how many replicas have lost their data, if a partition can therefore no longer elect
     /// a leader.
     fn lost_majority(&self, view: &SharedView, topic: &str, partition: u32) -> Option<usize> {
@@ -404,6 +472,19 @@ impl MonitoringService {
             replicas.len(),
             replicas.len() / 2 + 1
         )
+    }
+}
+
+fn report_balance(found: &Findings, name: impl Fn(&str) -> String, health: &mut Health) {
+    for obstacle in &found.obstacles {
+        match obstacle.urgency {
+            Urgency::Problem => health.operator_problem(obstacle.describe(&name)),
+            Urgency::Notice => health.advice.push(obstacle.describe(&name)),
+            Urgency::Detail => {}
+        }
+    }
+    if let Some(why) = &found.balance_failure {
+        health.advice.push(format!("racks and balance could not be checked: {why}"));
     }
 }
 
@@ -467,4 +548,19 @@ fn quarantine_line(name: &str, replica: &v1::QuarantinedReplica) -> String {
     let v1::QuarantinedReplica { node, why, repair } = replica;
     let repair = if repair.is_empty() { "not started" } else { repair };
     format!("{name} is quarantined on node {node}: {why}; repair: {repair}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn omitted_problems_are_counted_and_still_need_an_operator() {
+        let mut health = Health::default();
+        (0..=PROBLEMS_LISTED_MAX).for_each(|number| health.problem(format!("orders/{number}")));
+        health.operator_problem("lost");
+        health.limit_problems();
+        let last = v1::HealthProblem { text: "and 2 more problems".into(), needs_operator: true };
+        assert_eq!(health.problems[PROBLEMS_LISTED_MAX..], [last]);
+    }
 }

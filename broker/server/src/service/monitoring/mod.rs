@@ -1,8 +1,11 @@
 //! Health, scraped metrics and the console's statistics.
 
 pub(super) mod health;
+mod isolation;
+mod node_faults;
 pub(super) mod outages;
 mod scrape;
+mod shutdown_check;
 pub(super) mod statistics;
 
 use std::sync::Arc;

@@ -7,7 +7,6 @@ use highwater_proto::v1;
 use prost_types::Timestamp;
 
 use crate::cluster::{NodeId, NodeView, Silence, WrongDirectory};
-use crate::service::offset_range;
 
 /// The most unavailable topics that a line names. The rest are only counted.
 const TOPICS_NAMED_MAX: usize = 5;
@@ -49,23 +48,6 @@ pub(crate) struct DeadNode {
     pub(crate) remedy: String,
     /// Whether waiting cannot bring it back.
     pub(super) needs_operator: bool,
-}
-
-/// Whether no leader responded for a partition, or it cannot commit. A sleeping leader does not
-/// notice a lost majority at once.
-pub(super) fn is_leaderless(partition: &v1::Partition, dead: &[NodeId]) -> bool {
-    let live = partition.replicas.iter().filter(|node| !dead.contains(node)).count();
-    offset_range(partition).is_none()
-        || dead.contains(&partition.leader)
-        || live <= partition.replicas.len() / 2
-}
-
-/// Whether the dead nodes explain all that is wrong with a partition.
-pub(super) fn is_explained(partition: &v1::Partition, dead: &[NodeId]) -> bool {
-    let is_accounted_for = |node| dead.contains(node) || partition.in_sync.contains(node);
-    partition.quarantined.is_empty()
-        && partition.replicas.iter().any(|node| dead.contains(node))
-        && (is_leaderless(partition, dead) || partition.replicas.iter().all(is_accounted_for))
 }
 
 impl Outage {
@@ -209,17 +191,6 @@ mod tests {
         let (replicas, in_sync) = (replicas.to_vec(), in_sync.to_vec());
         let state = v1::PartitionState::UnderReplicated.into();
         v1::Partition { leader, replicas, in_sync, state, ..Default::default() }
-    }
-
-    #[test]
-    fn partition_with_a_second_problem_is_not_explained_by_the_dead_node() {
-        assert!(is_explained(&partition(1, &[1, 2, 3], &[1, 2]), &[3]));
-        assert!(is_explained(&partition(3, &[1, 2, 3], &[]), &[3]), "its leader has just died");
-        assert!(!is_explained(&partition(1, &[1, 2, 3], &[1]), &[3]), "node 2 is behind too");
-        assert!(!is_explained(&partition(1, &[1, 2], &[1]), &[3]));
-        assert!(is_leaderless(&partition(1, &[1, 3], &[1, 3]), &[3]));
-        let unconfirmed = v1::Partition { leader: 1, replicas: vec![1], ..Default::default() };
-        assert!(is_leaderless(&unconfirmed, &[]), "its last leader no longer leads it");
     }
 
     #[test]

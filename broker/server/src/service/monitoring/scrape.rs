@@ -1,6 +1,6 @@
 //! Collects the metrics that are computed at scrape time.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use litemap::LiteMap;
@@ -41,6 +41,13 @@ impl MonitoringService {
         self.metrics.set_transaction_figures(transactions);
         let (disk, is_disk_full) = self.node.disk();
         self.metrics.forget_topics(|name| view.topics.contains_key(name));
+        let topics = view.topics.values();
+        let topics = topics.filter_map(|it| Some((it.partitions.first()?.group, it.name.as_str())));
+        self.metrics.choose_own_series(
+            topics.chain([(METADATA_GROUP, METADATA_TOPIC)]),
+            view.queues.values().map(|queue| (queue.id, queue.name.as_str())),
+        );
+        self.metrics.set_cluster_figures(self.node.cluster_figures());
         self.metrics.set_access_unconfirmed(self.node.check_confirmed().is_err());
         let alive = view.nodes.keys().filter(|&&id| self.node.is_alive(id)).count();
         ScrapeFigures {
@@ -128,11 +135,26 @@ impl MonitoringService {
             .await;
         let in_sync: HashMap<GroupId, usize> =
             led.into_iter().map(|(group, state)| (group, state.in_sync.len())).collect();
+        let (copies, states) = (self.node.background_copies(), self.node.replica_states());
+        // A leader vouches for no replica while the members change, or just after its election.
+        // While moves keep causing both, also count the replicas that were last announced in sync.
+        let announced = |group: GroupId| {
+            let (.., partition) = view.topics.locate(group)?;
+            let all = partition.replicas.iter().chain(&partition.target).map(|(_, node)| *node);
+            let in_sync = all.filter(|node| states.is_in_sync(partition, *node));
+            let is_affected = !copies.is_empty() || !partition.target.is_empty();
+            is_affected.then(|| in_sync.collect::<HashSet<_>>().len())
+        };
         // A Raft group without a topic is about to be deleted.
         let figures = in_service.iter().filter_map(|(group, handle)| {
             let labels = names.get(group)?;
-            let in_sync = in_sync.get(group).copied();
-            Some(replica_metrics(*labels, handle, in_sync))
+            let in_sync =
+                in_sync.get(group).map(|&count| count.max(announced(*group).unwrap_or(0)));
+            let mut figures = replica_metrics(*labels, handle, in_sync);
+            if let Some(copying) = copies.get(group) {
+                figures.follower_lag_entries.retain(|(node, _)| !copying.contains(node));
+            }
+            Some(figures)
         });
         let mut figures: Vec<ReplicaFigures> = figures.collect();
         for (group, _) in self.node.quarantined_replicas() {

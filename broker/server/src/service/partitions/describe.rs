@@ -239,7 +239,16 @@ impl PartitionService {
             .filter_map(|group| self.node.replica(group).filter(PartitionHandle::is_leader))
             .collect();
         let voters = self.node.usable_voter_nodes(&led, purpose == DescribeFor::Health);
-        let requests = led.iter().zip(voters).map(|(replica, voters)| async move {
+        let (view, announced) = (&self.node.shared_view(), &self.node.replica_states());
+        let requests = led.iter().zip(voters).map(|(replica, mut voters)| async move {
+            // A leader vouches for no replica while a move changes its members, which is no fault.
+            if voters.is_empty()
+                && let Some((.., placement)) = view.topics.locate(replica.group())
+                && !placement.target.is_empty()
+            {
+                let holders = placement.replicas.iter().map(|(_, node)| *node);
+                voters.extend(holders.filter(|node| announced.is_in_sync(placement, *node)));
+            }
             let status = match purpose {
                 DescribeFor::Health => replica.status(),
                 DescribeFor::EndOffsets => {
@@ -288,7 +297,9 @@ impl PartitionService {
             };
         };
         partition.partition = number;
-        let is_fully_in_sync = replicas.iter().all(|node| partition.in_sync.contains(node));
+        // A leader of an older version does not know about stalled disks.
+        partition.in_sync.retain(|node| !self.node.is_disk_stalled(*node));
+        let is_fully_in_sync = is_fully_in_sync(placement, &partition.in_sync);
         partition.set_state(match (quarantined.is_empty(), is_fully_in_sync) {
             (false, _) => v1::PartitionState::Quarantined,
             (true, true) => v1::PartitionState::Healthy,
@@ -298,6 +309,14 @@ impl PartitionService {
         partition.quarantined = quarantined;
         partition
     }
+}
+
+/// Whether a partition has all its replicas in sync. Towards the end of a move, its new replicas
+/// vote while the metadata still lists the old ones.
+fn is_fully_in_sync(placement: &PartitionView, in_sync: &[NodeId]) -> bool {
+    let PartitionView { replicas, target, .. } = placement;
+    let covers = |set: &[(_, NodeId)]| set.iter().all(|(_, node)| in_sync.contains(node));
+    covers(replicas) || (target.len() >= replicas.len() && covers(target))
 }
 
 /// Returns the offset range of a described partition, or `None` if no leader responded. In that
@@ -330,5 +349,24 @@ fn partition_from_status(status: &PartitionStatus, node: NodeId) -> v1::Partitio
         high_watermark: wire_offset(status.high_watermark),
         size_bytes: status.size_bytes,
         ..v1::Partition::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn moving_partition_is_in_sync_on_its_old_or_on_its_new_nodes() {
+        let placement = |target: &[NodeId]| PartitionView {
+            replicas: vec![(1, 1), (2, 2), (3, 3)],
+            target: target.iter().map(|node| (*node, *node)).collect(),
+            ..PartitionView::default()
+        };
+        assert!(is_fully_in_sync(&placement(&[1, 2, 4]), &[1, 2, 3]));
+        assert!(is_fully_in_sync(&placement(&[1, 2, 4]), &[1, 2, 4]));
+        assert!(!is_fully_in_sync(&placement(&[1, 2, 4]), &[1, 2]));
+        assert!(!is_fully_in_sync(&placement(&[1]), &[1]));
+        assert!(!is_fully_in_sync(&placement(&[]), &[1, 2]));
     }
 }

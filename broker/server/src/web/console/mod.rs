@@ -25,7 +25,7 @@ use highwater_proto::v1::AuthState;
 use maud::{Markup, html};
 
 use self::access::{quotas, session, user, users};
-use self::cluster::{clients, findings, nodes, overview, rebalance};
+use self::cluster::{balance, clients, findings, maintenance, nodes, overview, rebalance};
 use self::events::{browse, event, live, publish};
 use self::groups::{group, group_changes};
 use self::queues::requeue;
@@ -111,6 +111,10 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
         )
         .route("/clients", get(clients::show))
         .route("/nodes", get(nodes::show))
+        .route("/nodes/{node}/drain", get(maintenance::ask).merge(post(maintenance::drain)))
+        .route("/nodes/{node}/undrain", post(maintenance::undo))
+        .route("/balance", post(balance::switch))
+        .route("/balance/cancel", post(balance::cancel))
         .route("/users", get(users::show).merge(post(users::add)))
         .route("/users/{name}", get(user::show).merge(post(user::change)))
         .route("/quotas", get(quotas::show).merge(post(quotas::save)))
@@ -162,8 +166,13 @@ fn redirect(path: &str) -> Response {
 /// Renders the message that the parameter `done` selects after such a redirect.
 fn done(uri: &Uri, messages: &[(&str, &str)]) -> Result<Markup, HttpError> {
     let query = Parameters::read(uri.query().unwrap_or_default().as_bytes(), &["done"])?;
+    Ok(done_notice(&query, messages))
+}
+
+/// Renders the message that `done` selects, on a page that has other parameters too.
+fn done_notice(query: &Parameters, messages: &[(&str, &str)]) -> Markup {
     let message = messages.iter().find(|(name, _)| query.text("done") == Some(name));
-    Ok(html! { @if let Some((_, text)) = message { p.notice.good role="status" { (text) } } })
+    html! { @if let Some((_, text)) = message { p.notice.good role="status" { (text) } } }
 }
 
 /// Renders the CLI command that is equivalent to the form above it.

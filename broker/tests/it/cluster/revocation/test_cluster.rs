@@ -70,8 +70,8 @@ pub(super) enum Outcome {
     Unavailable,
 }
 
-pub(super) struct TestCluster {
-    pub(super) nodes: Nodes,
+pub(crate) struct TestCluster {
+    pub(crate) nodes: Nodes,
     /// For each node, whether the other nodes can reach it.
     links: Vec<watch::Sender<bool>>,
     _relays: JoinSet<()>,
@@ -103,7 +103,7 @@ impl TestCluster {
     }
 
     /// Starts a cluster without users.
-    pub(super) async fn start(change: impl Fn(&mut Config)) -> Self {
+    pub(crate) async fn start(change: impl Fn(&mut Config)) -> Self {
         let mut rig = Self::prepare(change).await;
         rig.nodes.run_all().await;
         rig
@@ -119,7 +119,7 @@ impl TestCluster {
     }
 
     /// Cuts a node off from incoming Raft traffic, or reconnects it. Clients can still reach it.
-    pub(super) fn set_reachable(&self, index: usize, is_reachable: bool) {
+    pub(crate) fn set_reachable(&self, index: usize, is_reachable: bool) {
         self.links[index].send_replace(is_reachable);
     }
 

@@ -111,7 +111,7 @@ fn set(name: &str, (key, value): (&str, &str)) -> Command {
 }
 
 fn grow(name: &str) -> Command {
-    let placements = vec![PartitionPlacement { nodes: vec![1] }];
+    let placements = vec![PartitionPlacement { nodes: vec![1], is_pinned: false }];
     Command::AddPartitions(AddPartitions {
         name: name.into(),
         id: name.into(),

@@ -178,6 +178,7 @@ fn partitions_are_added_once() {
             partitions,
             placements: vec![highwater_proto::internal::PartitionPlacement {
                 nodes: nodes.to_vec(),
+                is_pinned: false,
             }],
         })
     };

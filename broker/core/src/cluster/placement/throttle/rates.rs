@@ -48,10 +48,6 @@ impl ReplicationRates {
     /// The node id under which the defaults of all nodes are stored.
     pub const DEFAULTS: NodeId = 0;
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Returns a rate that is set for exactly this node.
     pub fn get(&self, node: NodeId, key: &str) -> Option<u64> {
         self.0.get(&node)?.get(key).copied()
@@ -110,6 +106,6 @@ mod tests {
             assert!(rates.effective(2, key).is_some());
             rates.apply(&SetReplicationRates { node_id, set: [].into(), unset: vec![key.into()] });
         }
-        assert!(rates.is_empty());
+        assert!(rates.0.is_empty());
     }
 }

@@ -30,6 +30,7 @@ use crate::rpc::calls::{CallHandler, ResponseFuture};
 use crate::rpc::listener_context::FORWARDING_LISTENER;
 use crate::rpc::methods::Method;
 use crate::rpc::peers::dial::Dialer;
+use crate::rpc::peers::routes::Route;
 use crate::rpc::peers::sender;
 use crate::rpc::preface::HTTP2;
 use crate::rpc::serve::serve;
@@ -44,6 +45,7 @@ type Upstreams = Mutex<HashMap<NodeId, Upstream>>;
 #[derive(Clone)]
 struct Upstream {
     address: String,
+    route: Route,
     channel: Channel,
     /// `None` for the admin socket, which must work when clients have used up their share.
     permit: Option<Arc<ConnectionPermit>>,
@@ -88,9 +90,8 @@ impl Router {
     fn new(servers: &Servers, listener: &str) -> Self {
         let Http2Limits { stream_window_bytes, connection_window_bytes, .. } =
             servers.client_http2_limits();
-        let dialer = Dialer::new(servers.tls.nodes.clone(), servers.service.tasks.clone())
-            .guarded_by(Arc::clone(&servers.copy_guard))
-            .with_windows(stream_window_bytes, connection_window_bytes);
+        let dialer =
+            servers.dialer.clone().with_windows(stream_window_bytes, connection_window_bytes);
         let targeted = servers.client_services(listener);
         let untargeted = Arc::clone(&targeted.handler);
         let (servers, listener) = (servers.clone(), listener.to_owned());
@@ -232,14 +233,16 @@ impl Router {
         let address = address
             .ok_or_else(|| not_forwarded(node, "it is not in this node's cluster metadata"))?;
         let mut upstreams = upstreams.lock();
-        if let Some(known) = upstreams.get(&node).filter(|known| known.address == address) {
+        let is_current = |known: &&Upstream| known.address == address && !known.route.is_replaced();
+        if let Some(known) = upstreams.get(&node).filter(is_current) {
             return Ok(known.clone());
         }
         let permit = (!is_admin).then(|| self.servers.limits.connections.admit_upstream());
         let permit = permit.transpose().map_err(|why| not_forwarded(node, &why))?.map(Arc::new);
         let channel = self.dialer.channel(&address, Box::new(move |_| vec![node]));
         let channel = channel.map_err(|error| not_forwarded(node, &error.to_string()))?;
-        let upstream = Upstream { address, channel, permit };
+        let route = self.dialer.routes().to(&address);
+        let upstream = Upstream { address, route, channel, permit };
         upstreams.insert(node, upstream.clone());
         Ok(upstream)
     }

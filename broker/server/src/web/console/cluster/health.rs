@@ -4,6 +4,7 @@ use highwater_proto::v1;
 use highwater_proto::views::inspection::events_at_risk;
 use maud::{Markup, html};
 
+use super::nodes;
 use crate::service::{DeadNode, Health, Severity};
 use crate::web::console::ui::text::{duration, number, timestamp};
 
@@ -26,6 +27,7 @@ pub(in crate::web) fn summary(health: &Health, report: &v1::GetAttentionResponse
         Severity::Degraded => ("busy", "The cluster is degraded"),
         Severity::PartlyDown => ("bad", "Part of the cluster is down"),
         Severity::Down => ("bad", "The cluster is down"),
+        Severity::Isolated => ("bad", "This node reaches no majority of the cluster"),
     };
     html! {
         section class={ "verdict health " (tone) } {
@@ -42,9 +44,13 @@ pub(in crate::web) fn summary(health: &Health, report: &v1::GetAttentionResponse
     }
 }
 
-/// Renders one line for each dead node.
+/// Renders one line for each of the first dead nodes, and lists the others.
 pub(in crate::web) fn dead_nodes(health: &Health) -> Markup {
-    html! { @for node in &health.dead_nodes { (dead_node(node)) } }
+    let others: Vec<_> = health.dead_nodes.iter().skip(FIRST_LINES).map(|node| node.id).collect();
+    html! {
+        @for node in health.dead_nodes.iter().take(FIRST_LINES) { (dead_node(node)) }
+        @if !others.is_empty() { p.dead-node { strong { "Also unreachable: " (nodes::names(&others)) "." } } }
+    }
 }
 
 fn dead_node(node: &DeadNode) -> Markup {
@@ -58,7 +64,8 @@ fn dead_node(node: &DeadNode) -> Markup {
     }
 }
 
-fn lines(heading: &str, lines: Vec<&String>) -> Markup {
+/// Renders the first lines of a list, and collapses the rest.
+pub(super) fn lines(heading: &str, lines: Vec<&String>) -> Markup {
     let (first, others) = lines.split_at(lines.len().min(FIRST_LINES));
     html! {
         @if !first.is_empty() {

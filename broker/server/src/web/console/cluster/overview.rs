@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use highwater_proto::v1;
 use maud::{Markup, html};
 
+use super::node_tables::{self, Member};
 use super::{clients, findings, health, nodes};
 use crate::service::{GroupStatistics, Progress, Statistics, TopicOrder, is_internal};
 use crate::web::Web;
@@ -19,6 +19,8 @@ use crate::web::console::{PageResult, groups, head, table};
 
 /// The rows of each of the page's rankings.
 const ROWS_MAX: usize = 5;
+/// The nodes that the page lists, beginning with those that are not simply alive.
+const NODES_MAX: usize = 12;
 
 pub(in crate::web) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageResult {
     let (attention, statistics) = futures::join!(
@@ -27,7 +29,13 @@ pub(in crate::web) async fn show(State(web): State<Arc<Web>>, caller: Caller) ->
     );
     let attention = attention?;
     let health = attention.health.as_ref();
-    let nodes = health.map(|_| nodes::list(&web, &caller)).transpose()?;
+    let mut nodes = match health {
+        Some(_) => Some(node_tables::members(&web, &caller).await?),
+        None => None,
+    };
+    if let Some(nodes) = nodes.as_mut().filter(|nodes| nodes.len() > NODES_MAX) {
+        nodes.sort_by_key(|member| member.exceptions().next().is_none());
+    }
     let main = html! {
         div id="health" data-refresh {
             @if let Some(health) = health { (health::summary(health, &attention.report)) } @else { h1 { "Overview" } }
@@ -50,14 +58,15 @@ pub(in crate::web) async fn show(State(web): State<Arc<Web>>, caller: Caller) ->
             section.panel id="nodes" data-refresh {
                 h2 { "Nodes" }
                 a.more href="/nodes" { "Details" }
-                (nodes::load_table(&web, nodes, &statistics))
+                (node_tables::load(&web, &nodes[..nodes.len().min(NODES_MAX)], &statistics))
+                @if nodes.len() > NODES_MAX { p.none { "and " (number(nodes.len() - NODES_MAX)) " more" } }
             }
         }
     };
     Ok(web.page(&caller, "/", "Overview", main))
 }
 
-fn totals(statistics: &Statistics, nodes: Option<&[v1::Node]>) -> Markup {
+fn totals(statistics: &Statistics, nodes: Option<&[Member]>) -> Markup {
     let totals = &statistics.totals;
     let groups = statistics.groups.len();
     let missing_coordinators = usize::from(statistics.missing_groups.is_some());
@@ -74,7 +83,7 @@ fn totals(statistics: &Statistics, nodes: Option<&[v1::Node]>) -> Markup {
             div { dt { "Groups" } dd { a href="/groups" { (partial_sum(groups, missing_coordinators, number)) } } }
             div { dt { "Clients" } dd { a href="/clients" { (clients::total(statistics)) } } }
             @if let Some(nodes) = nodes {
-                @let alive = nodes.iter().filter(|node| node.alive).count();
+                @let alive = nodes.iter().filter(|member| member.node.alive).count();
                 div { dt { "Nodes alive" } dd { a href="/nodes" { (alive) " of " (nodes.len()) } } }
             }
         }

@@ -1,0 +1,185 @@
+//! Tests of the rules that `cluster::simulation` rarely reaches, such as the limit on moves.
+
+use std::sync::Arc;
+
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{NodeImage, ReassignPartitions};
+
+use super::*;
+use crate::cluster::metadata::Metadata;
+use crate::cluster::metadata::balance::BALANCE_LEVEL;
+use crate::cluster::planner::NodeFacts;
+use crate::cluster::{BalancePolicy, PartitionView, TopicView, command};
+
+/// `racks` has one letter for each node from 1 on, or a dash for none. All nodes are up.
+fn cluster(racks: &str, placed: &[&[NodeId]]) -> ClusterState {
+    let racks = (1..).zip(racks.chars().map(|rack| rack.to_string().replace('-', "")));
+    let node = |id| NodeImage { id, metadata_replica_id: id, ..NodeImage::default() };
+    let partition = |(group, on): (u64, &&[NodeId])| PartitionView {
+        group,
+        replicas: on.iter().map(|node| (group * 10 + node, *node)).collect(),
+        ..PartitionView::default()
+    };
+    let partitions = (1..).zip(placed).map(partition).collect();
+    let topic = TopicView { name: "orders".into(), id: "a".into(), partitions, config: [].into() };
+    let mut metadata = Metadata {
+        feature_level: BALANCE_LEVEL,
+        nodes: racks.clone().map(|(id, _)| (id, node(id))).collect(),
+        topics: [topic].into_iter().collect(),
+        next_replica_id: 10_000,
+        ..Metadata::default()
+    };
+    metadata.balance.is_on = true;
+    ClusterState {
+        metadata: Arc::new(metadata),
+        nodes: racks.map(|(id, rack)| NodeFacts { id, rack, ..NodeFacts::default() }).collect(),
+        loads: Arc::default(),
+        now_ms: 0,
+        is_upgrading: false,
+        policy: BalancePolicy::default(),
+        internal_replication_factor: 3,
+    }
+}
+
+fn remove(state: &mut ClusterState, node: usize) {
+    let facts = &mut state.nodes[node - 1];
+    facts.is_leaving = true;
+    Arc::make_mut(&mut state.metadata).nodes[&facts.id].is_draining = true;
+}
+
+/// Makes a node overdue for replacement.
+fn lose(state: &mut ClusterState, node: usize) {
+    state.nodes[node - 1].down_for = Some(state.policy.replace_after);
+}
+
+/// Commits the repairs that may start, and returns their targets.
+fn repair(state: &mut ClusterState) -> Vec<Vec<NodeId>> {
+    let mut queue = MoveQueue::new(Duration::ZERO);
+    queue.replace(state, Occasion::Repair, Occasion::Repair.plan(state).moves, Duration::ZERO);
+    let started = queue.take_startable(state);
+    let moves = started.iter().map(Move::to_command).collect();
+    let reassign = command(Command::ReassignPartitions(ReassignPartitions { moves }));
+    Arc::make_mut(&mut state.metadata).apply_checked(1, &reassign);
+    started.into_iter().map(|it| it.to).collect()
+}
+
+#[test]
+fn healthy_cluster_needs_no_action() {
+    let state = cluster("---", &[&[1, 2, 3]]);
+    assert_eq!(member_action(&state, &[1, 2, 3].into(), Step::Done), None);
+    assert_eq!(MoveQueue::new(Duration::ZERO).occasion(&state, Duration::ZERO), None);
+    assert_eq!(Occasion::Check.plan(&state).moves, []);
+}
+
+#[test]
+fn leaving_node_is_retired_once_it_has_no_replica() {
+    let [mut holding, mut empty] = [[1, 2, 3], [1, 2, 4]].map(|nodes| cluster("----", &[&nodes]));
+    remove(&mut holding, 3);
+    remove(&mut empty, 3);
+    let action = |state, step| member_action(state, &[1, 2, 4].into(), step);
+    assert_eq!(action(&holding, Step::Done), None);
+    assert_eq!(member_action(&empty, &[1, 2, 3, 4].into(), Step::Done), None, "it still follows");
+    assert_eq!(action(&empty, Step::Done), Some(MemberAction::Retire(3)));
+    let transfer = MemberAction::ChangeMembers(Step::Transfer(7));
+    assert_eq!(action(&empty, Step::Transfer(7)), Some(transfer));
+    let is_dead = Step::Wait(vec![7]);
+    assert_eq!(action(&empty, is_dead), Some(MemberAction::Retire(3)), "another node is dead");
+}
+
+#[test]
+fn dead_node_keeps_a_vote_for_its_rack_but_is_not_awaited() {
+    let mut state = cluster("aabbca", &[]);
+    lose(&mut state, 5);
+    let action = |step| member_action(&state, &(1..=6).collect(), step);
+    assert_eq!(action(Step::Done), None);
+    assert_eq!(action(Step::Wait(vec![5])), Some(MemberAction::SetVoters([1, 2, 3, 4, 6].into())));
+}
+
+#[test]
+fn removal_does_not_shrink_the_voters_to_get_around_a_dead_one() {
+    let mut state = cluster("---", &[]);
+    remove(&mut state, 1);
+    lose(&mut state, 3);
+    assert_eq!(member_action(&state, &[1, 2, 3].into(), Step::Wait(vec![3])), None);
+}
+
+#[test]
+fn partition_grows_only_onto_live_nodes_and_only_with_a_majority() {
+    let mut state = cluster("---", &[&[1], &[3], &[1, 2], &[1]]);
+    Arc::make_mut(&mut state.metadata).desired_replicas =
+        [(1, 3), (2, 3), (3, 3)].into_iter().collect();
+    state.nodes[2].down_for = Some(Duration::ZERO);
+    assert_eq!(repair(&mut state), [[1, 2]]);
+}
+
+#[test]
+fn removal_waits_for_a_destination_and_for_a_replica_that_knows_its_size() {
+    let mut state = cluster("---", &[&[1, 2, 3], &[3]]);
+    remove(&mut state, 3);
+    lose(&mut state, 3);
+    assert!(repair(&mut state).is_empty());
+    state.nodes[2].down_for = None;
+    assert_eq!(repair(&mut state).len(), 1);
+}
+
+#[test]
+fn concurrent_moves_are_limited_but_one_that_waits_holds_no_slot() {
+    let placed = [[[3].as_slice(); MOVES_MAX].as_slice(), &[[4].as_slice(); 10]].concat();
+    let mut state = cluster("----", &placed);
+    remove(&mut state, 3);
+    remove(&mut state, 4);
+    assert_eq!(repair(&mut state).len(), MOVES_MAX);
+    assert!(repair(&mut state).is_empty());
+    lose(&mut state, 3);
+    assert_eq!(repair(&mut state).len(), 10);
+}
+
+#[test]
+fn moves_to_a_leaving_node_are_redirected_although_they_hold_every_slot() {
+    let mut state = cluster("----", &[[1, 2].as_slice(); MOVES_MAX]);
+    remove(&mut state, 2);
+    state.nodes[3].is_impaired = true;
+    assert_eq!(repair(&mut state), [[1, 3]; MOVES_MAX]);
+    state.nodes[3].is_impaired = false;
+    remove(&mut state, 3);
+    assert_eq!(repair(&mut state), [[1, 4]; MOVES_MAX]);
+}
+
+#[test]
+fn stranded_replacement_is_redirected_only_while_it_is_due() {
+    let cases: [(fn(&mut ClusterState), _); 4] = [
+        (|_| {}, [1, 2, 5]),
+        (|state| Arc::make_mut(&mut state.metadata).balance.is_on = false, [1, 2, 3]),
+        (|state| state.nodes[2].down_for = None, [1, 2, 3]),
+        (|state| lose(state, 6), [1, 2, 3]),
+    ];
+    for (change, expected) in cases {
+        let mut state = cluster("------", &[&[1, 2, 3]]);
+        lose(&mut state, 3);
+        assert_eq!(repair(&mut state), [[1, 2, 4]]);
+        lose(&mut state, 4);
+        change(&mut state);
+        assert_eq!(repair(&mut state), [expected]);
+    }
+}
+
+#[test]
+fn replacement_is_not_combined_with_a_removal() {
+    let mut state = cluster("------", &[&[1, 2, 3]]);
+    remove(&mut state, 1);
+    lose(&mut state, 3);
+    assert_eq!(repair(&mut state), [[1, 2, 4]]);
+    assert_eq!(repair(&mut state), [[5, 2, 4]]);
+}
+
+#[test]
+fn queued_replacement_is_dropped_if_one_of_its_nodes_returns() {
+    let mut state = cluster("-------", &[&[1, 2, 3, 4, 5]]);
+    lose(&mut state, 4);
+    lose(&mut state, 5);
+    let mut queue = MoveQueue::new(Duration::ZERO);
+    queue.replace(&state, Occasion::Repair, Occasion::Repair.plan(&state).moves, Duration::ZERO);
+    assert_eq!(queue.moves.len(), 1);
+    state.nodes[4].down_for = None;
+    assert_eq!(queue.take_startable(&state), []);
+}

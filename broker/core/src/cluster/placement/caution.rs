@@ -1,0 +1,173 @@
+//! Decides when the cluster may act by itself, and when it waits or leaves a decision to an operator
+//! (ADR 115).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use highwater_proto::v1::MoveReason;
+
+use super::{ClusterState, arriving};
+use crate::cluster::metadata::balance::BALANCE_LEVEL;
+use crate::cluster::planner::{Candidate, NodeFacts, choose_voters};
+use crate::cluster::{NodeId, PartitionView, ReplicaId};
+
+/// A vote, or a replica that is being created, passes to another node once its node has been down
+/// for this long. That outlasts most restarts, and passing either back later costs little.
+const HAND_OVER_AFTER: Duration = Duration::from_secs(30);
+
+/// Why the cluster starts no move for balance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pause {
+    Upgrade,
+    /// The node is down, and has replicas.
+    NodeDown(NodeId),
+    Maintenance(NodeId),
+}
+
+/// Why dead nodes are not replaced. Such an outage usually ends by itself, and rebuilding all its
+/// replicas would overload the remaining nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum WideOutage {
+    Rack(String),
+    /// More than a third of the nodes are down.
+    Nodes {
+        down: usize,
+        all: usize,
+    },
+}
+
+/// Why a move in progress cannot continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    /// A majority of the partition's replicas is down.
+    Majority,
+    /// The node of a new replica is down.
+    NodeDown(NodeId),
+    /// Its disk is full or has stalled.
+    Disk(NodeId),
+}
+
+impl ClusterState {
+    fn has_replicas(&self, node: &NodeFacts) -> bool {
+        let counts = self.metadata.topics.partition_counts(node.id);
+        counts.replicas + counts.target_replicas > 0
+    }
+
+    /// Whether a node has been down for so long that its replicas should be elsewhere.
+    fn is_overdue(&self, node: &NodeFacts) -> bool {
+        !node.is_in_maintenance && node.down_for.is_some_and(|it| it >= self.policy.replace_after)
+    }
+
+    /// Returns the overdue nodes that still have replicas, apart from those that are being removed.
+    pub(crate) fn overdue(&self) -> impl Iterator<Item = NodeId> {
+        let is_assigned = |node| self.metadata.topics.partition_counts(node).target_replicas > 0;
+        self.active()
+            .filter(|node| self.is_overdue(node))
+            .map(|it| it.id)
+            .filter(move |it| is_assigned(*it))
+    }
+
+    /// Whether the cluster no longer depends on a dead node.
+    pub(crate) fn is_replaced(&self, node: NodeId) -> bool {
+        self.node(node).is_some_and(|node| self.is_overdue(node) && !self.has_replicas(node))
+    }
+
+    pub(crate) fn wide_outage(&self) -> Option<WideOutage> {
+        let live_racks: BTreeSet<&String> =
+            self.active().filter(|it| it.is_up()).map(|it| &it.rack).collect();
+        if let Some(node) =
+            self.active().find(|it| !it.rack.is_empty() && !live_racks.contains(&it.rack))
+        {
+            return Some(WideOutage::Rack(node.rack.clone()));
+        }
+        let (down, all) =
+            (self.active().filter(|node| !node.is_up()).count(), self.active().count());
+        (3 * down > all).then_some(WideOutage::Nodes { down, all })
+    }
+
+    /// Returns the nodes whose replicas balancing rebuilds elsewhere, if it is on.
+    pub(crate) fn lost(&self) -> BTreeSet<NodeId> {
+        match self.wide_outage() {
+            Some(_) => BTreeSet::new(),
+            None => self.overdue().collect(),
+        }
+    }
+
+    /// Whether a replacement in progress would still be started now.
+    pub(crate) fn is_replacement_due(&self, partition: &PartitionView) -> bool {
+        let replaced = partition.replicas.iter().filter(|it| !partition.target.contains(it));
+        self.metadata.balance.is_on
+            && self.wide_outage().is_none()
+            && replaced.filter_map(|(_, node)| self.node(*node)).any(|node| self.is_overdue(node))
+    }
+
+    pub(crate) fn pause(&self) -> Option<Pause> {
+        let of_node = |node: &NodeFacts| {
+            if node.is_in_maintenance {
+                Some(Pause::Maintenance(node.id))
+            } else {
+                (!node.is_up() && !self.is_replaced(node.id)).then_some(Pause::NodeDown(node.id))
+            }
+        };
+        self.nodes.iter().find_map(of_node).or(self.is_upgrading.then_some(Pause::Upgrade))
+    }
+
+    pub(crate) fn has_live_majority(&self, partition: &PartitionView) -> bool {
+        let live = partition.replicas.iter().filter(|(_, node)| self.is_up(*node));
+        live.count() > partition.replicas.len() / 2
+    }
+
+    pub(crate) fn wait_of(&self, partition: &PartitionView) -> Option<Wait> {
+        if !self.has_live_majority(partition) {
+            return Some(Wait::Majority);
+        }
+        arriving(partition).filter_map(|node| self.node(node)).find_map(|node| match node.is_up() {
+            true => node.is_impaired.then_some(Wait::Disk(node.id)),
+            false => Some(Wait::NodeDown(node.id)),
+        })
+    }
+
+    /// Returns the nodes of new replicas that a move should no longer wait for. A move to nodes that
+    /// a user may have chosen keeps waiting, as in Kafka.
+    pub(crate) fn stranded_on(&self, partition: &PartitionView) -> impl Iterator<Item = NodeId> {
+        let reason = self.metadata.balance.cause(partition.group).reason();
+        let is_planned = !matches!(reason, MoveReason::Unspecified | MoveReason::Assignment);
+        let is_stranded = |node: &NodeFacts| {
+            node.is_impaired || node.down_for.is_some_and(|it| it >= self.hand_over_after())
+        };
+        arriving(partition)
+            .filter(move |node| is_planned && self.node(*node).is_some_and(is_stranded))
+    }
+
+    fn hand_over_after(&self) -> Duration {
+        HAND_OVER_AFTER.min(self.policy.replace_after)
+    }
+
+    /// Returns the voters that the metadata group should have, if they are not its target yet.
+    /// `awaited` are the replicas for which its change to that target waits.
+    pub(crate) fn better_voters(&self, awaited: &[ReplicaId]) -> Option<BTreeSet<NodeId>> {
+        if self.metadata.feature_level < BALANCE_LEVEL {
+            return None;
+        }
+        let current: BTreeSet<NodeId> = self.metadata.metadata_voters().collect();
+        let candidates = self.metadata.nodes_by_age().filter_map(|image| {
+            let node = self.node(image.id).filter(|node| !node.is_leaving)?;
+            let is_voter = current.contains(&node.id);
+            let may_return =
+                is_voter && node.down_for.is_some_and(|it| it < self.hand_over_after());
+            let is_available = node.is_destination() || may_return;
+            let candidate = Candidate { id: node.id, rack: &node.rack, is_voter, is_available };
+            Some((candidate, awaited.contains(&image.metadata_replica_id)))
+        });
+        let candidates: Vec<(Candidate<'_>, bool)> = candidates.collect();
+        // A dead node can keep a vote for its rack, but cannot receive one. A change also waits
+        // while its target lacks a live majority, which is no reason to shrink the group.
+        let live = candidates.iter().filter(|(it, _)| it.is_voter && it.is_available);
+        let has_majority = live.count() > current.len() / 2;
+        let eligible = candidates.into_iter().filter_map(|(it, is_awaited)| {
+            (it.is_available || (it.is_voter && !(is_awaited && has_majority))).then_some(it)
+        });
+        let chosen = choose_voters(&eligible.collect::<Vec<_>>());
+        (chosen != current && !chosen.is_empty()).then_some(chosen)
+    }
+}

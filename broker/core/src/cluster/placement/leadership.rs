@@ -1,0 +1,237 @@
+//! Moves leadership to the preferred leaders, and away from a node that cannot serve its partitions.
+//!
+//! It goes only to nodes that are ready and have disk space.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+
+use crate::cluster::metadata::Metadata;
+use crate::cluster::node::Node;
+use crate::cluster::{GroupId, NodeId};
+
+/// Delay between leadership transfers, to spread out elections and client redirects.
+const TRANSFER_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between checks for the end of a maintenance.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks whether this node can lead.
+const ABDICATION_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum concurrent transfers away from a node that cannot. Each may wait for a queue's hand-off.
+const ABDICATION_TRANSFERS_MAX: usize = 64;
+
+/// Why a node gives up its leaderships.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Abdication {
+    FullDisk,
+    StalledDisk,
+    /// It rejects clients, because its users and permissions may be stale.
+    Unconfirmed,
+    Maintenance,
+    Removal,
+}
+
+impl Abdication {
+    /// Chooses among the able voters in turn. Returns `None` unless a majority can store entries: a
+    /// new leader could then commit nothing, and producers would get timeouts instead of `DISK_FULL`.
+    pub(crate) fn successor(
+        self,
+        voters: &[NodeId],
+        is_able: impl Fn(NodeId) -> bool,
+        turn: usize,
+    ) -> Option<NodeId> {
+        let able: Vec<NodeId> = voters.iter().copied().filter(|node| is_able(*node)).collect();
+        let needed = match self {
+            Self::FullDisk | Self::StalledDisk => voters.len() / 2 + 1,
+            Self::Unconfirmed | Self::Maintenance | Self::Removal => 1,
+        };
+        (able.len() >= needed).then(|| able[turn % able.len()])
+    }
+}
+
+impl Node {
+    /// Returns why this node should lead nothing, if it should not.
+    pub(crate) fn cannot_lead(&self) -> Option<Abdication> {
+        let metadata = self.metadata();
+        if self.is_disk_stalled(self.id()) {
+            Some(Abdication::StalledDisk)
+        } else if self.is_disk_full() {
+            Some(Abdication::FullDisk)
+        } else if self.unconfirmed_reason().is_some() {
+            Some(Abdication::Unconfirmed)
+        } else if self.nodes_in_maintenance().contains(&self.id()) {
+            Some(Abdication::Maintenance)
+        } else {
+            metadata.nodes.get(&self.id()).filter(|it| it.is_draining).map(|_| Abdication::Removal)
+        }
+    }
+
+    fn nodes_in_maintenance(&self) -> BTreeSet<NodeId> {
+        let (metadata, now_ms) = (self.metadata(), self.inner.deps.clock.wall_ms());
+        let nodes = metadata.nodes.keys().copied();
+        nodes
+            .filter(|node| metadata.balance.maintenance_until_ms(*node, now_ms).is_some())
+            .collect()
+    }
+
+    /// Periodically transfers leadership to the preferred leaders, until the node stops.
+    pub(crate) async fn leader_balance_loop(self) {
+        let interval = match self.inner.config.leader_balance_ms {
+            0 => return,
+            ms => Duration::from_millis(ms),
+        };
+        loop {
+            tokio::select! {
+                () = self.inner.cancel.cancelled() => return,
+                () = tokio::time::sleep(interval) => {}
+                () = self.end_of_maintenance() => {}
+            }
+            self.transfer_to_preferred_leaders().await;
+        }
+    }
+
+    /// Returns shortly after a node's maintenance has ended, when that node knows it too.
+    async fn end_of_maintenance(&self) {
+        let mut before = self.nodes_in_maintenance();
+        loop {
+            tokio::time::sleep(MAINTENANCE_INTERVAL).await;
+            let now = self.nodes_in_maintenance();
+            if !before.is_subset(&now) {
+                return tokio::time::sleep(MAINTENANCE_INTERVAL).await;
+            }
+            before = now;
+        }
+    }
+
+    async fn transfer_to_preferred_leaders(&self) {
+        let mut declining = BTreeSet::new();
+        for (group, preferred) in preferred_elsewhere(&self.metadata(), self.id()) {
+            let Some(replica) = self.engine().get(group) else { continue };
+            if !replica.is_leader()
+                || declining.contains(&preferred)
+                || !replica.status().in_sync.contains(&preferred)
+            {
+                continue;
+            }
+            if !self.accepts_leadership(preferred).await {
+                declining.insert(preferred);
+                continue;
+            }
+            if let Err(error) = replica.transfer_leadership(preferred).await {
+                tracing::debug!(group, %error, "cannot transfer leadership to the preferred leader");
+            }
+            tokio::select! {
+                () = self.inner.cancel.cancelled() => return,
+                () = tokio::time::sleep(TRANSFER_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Hands over this node's leaderships whenever it cannot lead, until the node stops.
+    pub(crate) async fn abdication_loop(self) {
+        let work = async {
+            loop {
+                tokio::time::sleep(ABDICATION_INTERVAL).await;
+                if let Some(reason) = self.cannot_lead() {
+                    self.abdicate(reason).await;
+                }
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = self.inner.cancel.cancelled() => {}
+        }
+    }
+
+    async fn abdicate(&self, reason: Abdication) {
+        let mut led = self.engine().all();
+        led.retain(|(_, replica)| replica.is_leader() && replica.has_peers());
+        if led.is_empty() {
+            return;
+        }
+        let mut requests = Vec::new();
+        for node in self.shared_view().nodes.values().map(|node| node.id) {
+            requests.push(async move { self.accepts_leadership(node).await.then_some(node) });
+        }
+        let accepting: BTreeSet<NodeId> = join_all(requests).await.into_iter().flatten().collect();
+        let mut transfers = Vec::new();
+        for (turn, (group, replica)) in led.into_iter().enumerate() {
+            let members = replica.members();
+            let voters: Vec<NodeId> =
+                members.voters.iter().filter_map(|id| members.nodes.get(id)).copied().collect();
+            let in_sync = replica.status().in_sync;
+            let is_able = |node| accepting.contains(&node) && in_sync.contains(&node);
+            let Some(to) = reason.successor(&voters, is_able, turn) else { continue };
+            transfers.push(async move {
+                match replica.transfer_leadership(to).await {
+                    Ok(_) => tracing::info!(group, to, ?reason, "moving leadership off this node"),
+                    Err(error) => tracing::debug!(group, %error, "cannot transfer leadership"),
+                }
+            });
+        }
+        stream::iter(transfers).buffer_unordered(ABDICATION_TRANSFERS_MAX).count().await;
+    }
+}
+
+/// Returns the Raft groups whose preferred leader is another node, with that node. Skips partitions
+/// being reassigned, and draining nodes.
+fn preferred_elsewhere(metadata: &Metadata, own: NodeId) -> Vec<(GroupId, NodeId)> {
+    let is_active = |node| metadata.nodes.get(&node).is_some_and(|node| !node.is_draining);
+    let partitions = metadata.topics.partitions();
+    let not_moving = partitions.filter(|partition| partition.target.is_empty());
+    let preferred =
+        not_moving.filter_map(|partition| Some((partition.group, partition.replicas.first()?.1)));
+    preferred.filter(|(_, node)| *node != own && is_active(*node)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use highwater_proto::internal::NodeImage;
+
+    use super::*;
+    use crate::cluster::{PartitionView, TopicView};
+
+    #[test]
+    fn leadership_is_spread_over_able_voters_if_they_are_a_majority() {
+        let successor = |voters: &[NodeId], is_able: fn(NodeId) -> bool, turn| {
+            Abdication::FullDisk.successor(voters, is_able, turn)
+        };
+        assert_eq!(Abdication::Maintenance.successor(&[1, 2, 3], |it| it == 3, 0), Some(3));
+        assert_eq!(
+            [0, 1].map(|turn| successor(&[1, 2, 3], |it| it != 1, turn)),
+            [Some(2), Some(3)]
+        );
+        assert_eq!(successor(&[1, 2, 3], |it| it == 3, 0), None);
+        assert_eq!(successor(&[1, 2], |it| it == 2, 0), None);
+    }
+
+    #[test]
+    fn leader_balancing_skips_draining_nodes_and_moving_partitions() {
+        let partition = |group, preferred, target: &[(u64, NodeId)]| PartitionView {
+            group,
+            replicas: vec![(group * 10, preferred), (group * 10 + 1, 1)],
+            target: target.to_vec(),
+            ..PartitionView::default()
+        };
+        let partitions = vec![
+            partition(1, 1, &[]),
+            partition(2, 2, &[]),
+            partition(3, 3, &[]),
+            partition(4, 2, &[(50, 1)]),
+            partition(5, 9, &[]),
+        ];
+        let topic =
+            TopicView { name: "a".into(), id: "a".into(), partitions, config: BTreeMap::new() };
+        let node = |id| NodeImage { id, is_draining: id == 3, ..NodeImage::default() };
+        let metadata = Metadata {
+            nodes: (1..=3).map(|id| (id, node(id))).collect(),
+            topics: [topic].into_iter().collect(),
+            ..Metadata::default()
+        };
+        assert_eq!(preferred_elsewhere(&metadata, 1), [(2, 2)]);
+        assert_eq!(preferred_elsewhere(&metadata, 2), [(1, 1)]);
+    }
+}

@@ -1,0 +1,118 @@
+//! Collects the sizes and the traffic of partitions from the nodes that hold them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use highwater_proto::internal::{GetMembersRequest, GetMembersResponse, ReplicaLoad};
+
+use super::loads::{Loads, Traffic};
+use super::{ClusterState, arriving};
+use crate::cluster::membership::majority::format_list;
+use crate::cluster::metadata::balance::BALANCE_LEVEL;
+use crate::cluster::node::Node;
+use crate::cluster::{GroupId, NodeId};
+use crate::error::BrokerError;
+use crate::replica::PartitionHandle;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Traffic is averaged over at least this time.
+const TRAFFIC_INTERVAL_MIN: Duration = Duration::from_secs(30);
+
+impl Node {
+    /// Returns the current state with fresh sizes of `groups`, or of all partitions if it is empty.
+    /// Fails if a live node does not respond, because its replicas would count as empty.
+    pub(crate) async fn survey(&self, groups: Vec<GroupId>) -> Result<ClusterState, BrokerError> {
+        let (view, is_complete) = (self.shared_view(), groups.is_empty());
+        let request =
+            &GetMembersRequest { group_ids: groups, wants_loads: true, wants_proof: false };
+        let statuses = self.node_statuses();
+        let is_asked = |node: NodeId| {
+            node == self.id()
+                || (self.is_connected(node)
+                    && statuses.reaches(node)
+                    && self.feature_level_of(node) >= BALANCE_LEVEL)
+        };
+        let requests =
+            view.nodes.values().filter(|node| is_asked(node.id)).map(|node| async move {
+                if node.id == self.id() {
+                    return (node.id, Some(self.local_loads(request).await));
+                }
+                let response =
+                    self.inner.deps.calls.get_members(&node.internal_address, request.clone());
+                (
+                    node.id,
+                    tokio::time::timeout(RESPONSE_TIMEOUT, response)
+                        .await
+                        .ok()
+                        .and_then(Result::ok),
+                )
+            });
+        let (responses, metadata) = (join_all(requests).await, self.metadata());
+        let (mut loads, mut silent) = (Loads::default(), Vec::new());
+        for (node, response) in responses {
+            let Some(response) = response else {
+                silent.push(node);
+                continue;
+            };
+            loads.record(&metadata, node, &response.loads);
+            if let Some(status) = response.status.filter(|_| node != self.id()) {
+                self.inner.statuses.record(node, status);
+            }
+        }
+        if !silent.is_empty() {
+            let why =
+                format!("node {} did not report the sizes of its replicas", format_list(&silent));
+            return Err(BrokerError::NotReady { why });
+        }
+        let loads = Arc::new(loads);
+        if is_complete {
+            *self.inner.surveys.last.lock() = Arc::clone(&loads);
+        }
+        Ok(ClusterState { loads, ..self.cluster_state() })
+    }
+
+    /// Handles `NodeService.GetMembers` with `wants_loads`.
+    pub(crate) async fn local_loads(&self, request: &GetMembersRequest) -> GetMembersResponse {
+        let (node, groups) = (self.clone(), request.group_ids.clone());
+        let measure = move || {
+            // The last measurement is the best that a stalled disk can give.
+            if !node.is_disk_stalled(node.id()) {
+                node.measure_capacity();
+            }
+            node.replica_loads(&groups)
+        };
+        let loads = self.run_blocking(measure).await;
+        GetMembersResponse { loads, status: Some(self.own_status()), ..Default::default() }
+    }
+
+    fn replica_loads(&self, groups: &[GroupId]) -> Vec<ReplicaLoad> {
+        let replicas = match groups {
+            [] => self.replicas(),
+            _ => groups.iter().filter_map(|group| Some((*group, self.replica(*group)?))).collect(),
+        };
+        let now = self.inner.deps.clock.monotonic();
+        let mut traffic = self.inner.surveys.traffic.lock();
+        let elapsed = traffic.sampled_at.map(|at| now.saturating_sub(at));
+        if groups.is_empty() && elapsed.is_none_or(|it| it >= TRAFFIC_INTERVAL_MIN) {
+            let (metadata, seconds) = (self.metadata(), elapsed.map_or(1, |it| it.as_secs()));
+            let is_copy = |group| {
+                let partition = metadata.topics.partition(group);
+                partition.is_none_or(|it| arriving(it).any(|node| node == self.id()))
+            };
+            let samples =
+                replicas.iter().filter(|(group, _)| !is_copy(*group)).map(|(group, replica)| {
+                    let end = replica.high_watermark();
+                    let start = traffic.by_group.get(group).map_or(end, |(start, _)| *start);
+                    (*group, (end, end.saturating_sub(start) / seconds))
+                });
+            *traffic = Traffic { sampled_at: Some(now), by_group: samples.collect() };
+        }
+        let load = |(group_id, replica): (GroupId, PartitionHandle)| ReplicaLoad {
+            group_id,
+            size_bytes: replica.status().size_bytes,
+            events_per_s: traffic.by_group.get(&group_id).map_or(0, |(_, rate)| *rate),
+        };
+        replicas.into_iter().map(load).collect()
+    }
+}

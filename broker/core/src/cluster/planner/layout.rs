@@ -1,0 +1,332 @@
+//! The planner's copy of the cluster, which keeps each node's totals current.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use highwater_proto::v1::MoveReason;
+
+use crate::cluster::{GroupId, NodeId};
+
+/// No replacement fills a disk beyond this share, and replicas leave a fuller one.
+pub(super) const DISK_USE_MAX: f64 = 0.8;
+/// Balancing stops short of that, so that a little growth does not undo a move.
+const BALANCED_USE_MAX: f64 = 0.75;
+/// Even an operator's request leaves a twentieth of a disk free, within these bounds.
+const FREE_BYTES_MIN: Range<u64> = (16 << 20)..(1 << 30);
+
+/// A node's file system, without the space that is reserved for other users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Disk {
+    pub(crate) capacity_bytes: u64,
+    pub(crate) free_bytes: u64,
+}
+
+/// What is known about a node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeFacts {
+    pub(crate) id: NodeId,
+    /// Empty if it is not set.
+    pub(crate) rack: String,
+    /// Set if it is unreachable: for how long no node has received a message from it.
+    pub(crate) down_for: Option<Duration>,
+    /// Whether it is being removed.
+    pub(crate) is_leaving: bool,
+    pub(crate) is_in_maintenance: bool,
+    /// Whether its disk is full or stalled.
+    pub(crate) is_impaired: bool,
+    /// `None` if it has not reported this.
+    pub(crate) disk: Option<Disk>,
+    /// The most replicas that its limit on open files allows.
+    pub(crate) replicas_max: Option<usize>,
+}
+
+impl NodeFacts {
+    pub(crate) fn is_up(&self) -> bool {
+        self.down_for.is_none()
+    }
+
+    /// Whether a move to this node can finish.
+    pub(crate) fn is_destination(&self) -> bool {
+        self.is_up() && !self.is_leaving && !self.is_impaired
+    }
+
+    pub(super) fn may_lead(&self) -> bool {
+        self.is_destination() && !self.is_in_maintenance
+    }
+}
+
+/// How much of its disk a node must have left after it has received a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Room {
+    /// For automatic balancing.
+    Ample,
+    /// For the automatic replacement of a dead node.
+    Safe,
+    /// For what an operator has requested.
+    Minimal,
+}
+
+/// A node with its planned totals.
+#[derive(Debug)]
+pub(super) struct Node {
+    pub(super) facts: NodeFacts,
+    /// The index of its rack's first node. A node without a rack shares none.
+    pub(super) rack: usize,
+    pub(super) replicas: usize,
+    /// The partitions whose preferred leader it is.
+    pub(super) leaders: usize,
+    pub(super) used_bytes: u64,
+    /// The totals if every replica arrives before any leaves, because moves finish in any order.
+    peak_replicas: usize,
+    peak_bytes: u64,
+}
+
+impl Node {
+    /// Returns the share of its disk that `bytes` take; 0 if its size is unknown.
+    pub(super) fn share(&self, bytes: u64) -> f64 {
+        self.facts.disk.map_or(0.0, |disk| bytes as f64 / disk.capacity_bytes.max(1) as f64)
+    }
+
+    pub(super) fn disk_use(&self) -> f64 {
+        self.share(self.used_bytes)
+    }
+
+    pub(super) fn has_files(&self) -> bool {
+        self.facts.replicas_max.is_none_or(|max| self.peak_replicas < max)
+    }
+
+    pub(super) fn has_space(&self, bytes: u64, room: Room) -> bool {
+        let Some(Disk { capacity_bytes, .. }) = self.facts.disk else { return true };
+        let peak_bytes = self.peak_bytes.saturating_add(bytes);
+        let free_min = (capacity_bytes / 20).clamp(FREE_BYTES_MIN.start, FREE_BYTES_MIN.end);
+        let use_max = match room {
+            Room::Ample => BALANCED_USE_MAX,
+            Room::Safe => DISK_USE_MAX,
+            Room::Minimal => 1.0,
+        };
+        self.share(peak_bytes) < use_max && capacity_bytes.saturating_sub(peak_bytes) >= free_min
+    }
+
+    pub(super) fn accepts(&self, bytes: u64, room: Room) -> bool {
+        self.facts.is_destination() && self.has_files() && self.has_space(bytes, room)
+    }
+
+    fn receive(&mut self, bytes: u64) {
+        self.replicas += 1;
+        self.peak_replicas += 1;
+        self.used_bytes += bytes;
+        self.peak_bytes += bytes;
+    }
+}
+
+/// A partition. The layout refers to nodes by their index.
+#[derive(Debug, Default)]
+pub(crate) struct Partition {
+    pub(crate) group: GroupId,
+    /// The size of one replica.
+    pub(crate) bytes: u64,
+    pub(crate) events_per_s: u64,
+    /// Whether balancing must leave it as it is.
+    pub(crate) is_fixed: bool,
+    /// The nodes to which balancing must not return it.
+    pub(crate) departed: Vec<NodeId>,
+    /// The planned nodes, preferred leader first.
+    pub(super) nodes: Vec<usize>,
+    pub(super) topic: usize,
+    /// The goal of its first change.
+    pub(super) reason: Option<MoveReason>,
+}
+
+impl Partition {
+    pub(crate) fn new(group: GroupId, bytes: u64) -> Self {
+        Self { group, bytes, ..Self::default() }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Topic {
+    pub(super) partitions: Range<usize>,
+    /// Whether its leaders are coordinators, and must be spread whatever other topics need.
+    pub(super) is_internal: bool,
+}
+
+/// All nodes, and the topics that the planner may change.
+#[derive(Debug)]
+pub(crate) struct Layout {
+    /// Sorted by ID.
+    pub(super) nodes: Vec<Node>,
+    pub(super) topics: Vec<Topic>,
+    pub(super) partitions: Vec<Partition>,
+    /// The topic that `counts` describes.
+    focus: Option<usize>,
+    /// That topic's replicas on each node.
+    pub(super) counts: Vec<usize>,
+}
+
+impl Layout {
+    /// `totals` returns a node's replicas and preferred leaders, once the moves in progress have
+    /// finished. They include the topics that will be added to the layout.
+    pub(crate) fn new(facts: &[NodeFacts], totals: impl Fn(NodeId) -> (usize, usize)) -> Self {
+        assert!(facts.is_sorted_by(|a, b| a.id < b.id), "the nodes must be sorted by ID");
+        let node = |(index, node): (usize, &NodeFacts)| {
+            let first = facts.iter().position(|it| !it.rack.is_empty() && it.rack == node.rack);
+            let (replicas, leaders) = totals(node.id);
+            let used_bytes =
+                node.disk.map_or(0, |it| it.capacity_bytes.saturating_sub(it.free_bytes));
+            Node {
+                facts: node.clone(),
+                rack: first.unwrap_or(index),
+                replicas,
+                leaders,
+                used_bytes,
+                peak_replicas: replicas,
+                peak_bytes: used_bytes,
+            }
+        };
+        Self {
+            nodes: facts.iter().enumerate().map(node).collect(),
+            topics: Vec::new(),
+            partitions: Vec::new(),
+            focus: None,
+            counts: vec![0; facts.len()],
+        }
+    }
+
+    fn index_of(&self, node: NodeId) -> Option<usize> {
+        self.nodes.binary_search_by_key(&node, |it| it.facts.id).ok()
+    }
+
+    /// Accounts for the bytes that a move in progress has yet to copy to a node.
+    pub(crate) fn expect_arrival(&mut self, node: NodeId, bytes: u64) {
+        let Some(index) = self.index_of(node) else { return };
+        self.nodes[index].used_bytes += bytes;
+        self.nodes[index].peak_bytes += bytes;
+    }
+
+    /// Accounts for a replica that a move in progress will remove from a node.
+    pub(crate) fn expect_departure(&mut self, node: NodeId, bytes: u64) {
+        let Some(index) = self.index_of(node) else { return };
+        let node = &mut self.nodes[index];
+        node.used_bytes = node.used_bytes.saturating_sub(bytes);
+        node.peak_replicas += 1;
+    }
+
+    /// Reserves room for one replica on each of `nodes`. Fails with the first that has none.
+    pub(crate) fn reserve(
+        &mut self,
+        nodes: &[NodeId],
+        bytes: u64,
+        room: Room,
+    ) -> Result<(), NodeId> {
+        let find = |node: &NodeId| {
+            self.index_of(*node).filter(|it| self.nodes[*it].accepts(bytes, room)).ok_or(*node)
+        };
+        for index in nodes.iter().map(find).collect::<Result<Vec<_>, _>>()? {
+            self.nodes[index].receive(bytes);
+        }
+        Ok(())
+    }
+
+    /// Returns the live nodes whose disks are fuller than the goal allows.
+    pub(crate) fn short_of_space(&self) -> Vec<NodeId> {
+        let full =
+            self.nodes.iter().filter(|node| node.facts.is_up() && node.disk_use() > DISK_USE_MAX);
+        full.map(|node| node.facts.id).collect()
+    }
+
+    /// Begins a topic, to which [`Self::add_partition`] adds.
+    pub(crate) fn add_topic(&mut self, is_internal: bool) {
+        let start = self.partitions.len();
+        self.topics.push(Topic { partitions: start..start, is_internal });
+    }
+
+    /// Adds a partition that the totals include, and returns its index.
+    pub(crate) fn add_partition(
+        &mut self,
+        partition: Partition,
+        nodes: impl IntoIterator<Item = NodeId>,
+    ) -> usize {
+        let topic = self.topics.len() - 1;
+        let nodes: Vec<usize> = nodes.into_iter().filter_map(|id| self.index_of(id)).collect();
+        if self.focus == Some(topic) {
+            nodes.iter().for_each(|node| self.counts[*node] += 1);
+        }
+        self.topics[topic].partitions.end += 1;
+        self.partitions.push(Partition { nodes, topic, ..partition });
+        self.partitions.len() - 1
+    }
+
+    /// Returns a partition's planned nodes, preferred leader first.
+    pub(crate) fn nodes_of(&self, partition: usize) -> Vec<NodeId> {
+        self.partitions[partition].nodes.iter().map(|node| self.nodes[*node].facts.id).collect()
+    }
+
+    /// Returns the partitions that the planner has changed, although it may have changed them back.
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (GroupId, MoveReason, Vec<NodeId>)> {
+        let partitions = self.partitions.iter().enumerate();
+        partitions.filter_map(|(index, it)| Some((it.group, it.reason?, self.nodes_of(index))))
+    }
+
+    /// Makes `counts` describe a topic.
+    pub(super) fn focus(&mut self, topic: usize) {
+        if self.focus.replace(topic) == Some(topic) {
+            return;
+        }
+        self.counts.fill(0);
+        for partition in &self.partitions[self.topics[topic].partitions.clone()] {
+            partition.nodes.iter().for_each(|node| self.counts[*node] += 1);
+        }
+    }
+
+    /// Counts a partition's replicas in the rack of `node`, apart from one on `leaving`.
+    pub(super) fn in_rack_of(
+        &self,
+        partition: usize,
+        node: usize,
+        leaving: Option<usize>,
+    ) -> usize {
+        let others = self.partitions[partition].nodes.iter().filter(|it| Some(**it) != leaving);
+        others.filter(|it| self.nodes[**it].rack == self.nodes[node].rack).count()
+    }
+
+    /// Changes a partition of the topic in focus. It gains a replica on `to` in place of the one on
+    /// `from`; either may be absent.
+    pub(super) fn shift(
+        &mut self,
+        partition: usize,
+        from: Option<usize>,
+        to: Option<usize>,
+        reason: MoveReason,
+    ) {
+        let Partition { nodes, bytes, topic, reason: first, .. } = &mut self.partitions[partition];
+        assert_eq!(self.focus, Some(*topic));
+        first.get_or_insert(reason);
+        nodes.first().inspect(|leader| self.nodes[**leader].leaders -= 1);
+        let position = nodes.iter().position(|it| Some(*it) == from);
+        assert_eq!(position.is_some(), from.is_some(), "a node gives up a replica that it lacks");
+        if let Some(from) = position.map(|it| nodes.remove(it)) {
+            self.counts[from] -= 1;
+            let node = &mut self.nodes[from];
+            node.replicas -= 1;
+            node.used_bytes = node.used_bytes.saturating_sub(*bytes);
+        }
+        if let Some(to) = to {
+            assert!(!nodes.contains(&to), "a node gets a second replica of a partition");
+            nodes.insert(position.unwrap_or(nodes.len()), to);
+            self.counts[to] += 1;
+            self.nodes[to].receive(*bytes);
+        }
+        nodes.first().inspect(|leader| self.nodes[**leader].leaders += 1);
+    }
+
+    /// Makes one of a partition's nodes its preferred leader.
+    pub(super) fn lead(&mut self, partition: usize, node: usize) {
+        let Partition { nodes, reason, .. } = &mut self.partitions[partition];
+        let position = nodes.iter().position(|it| *it == node);
+        assert!(position.is_some(), "a node leads a partition that it lacks");
+        reason.get_or_insert(MoveReason::Leaders);
+        self.nodes[nodes[0]].leaders -= 1;
+        self.nodes[node].leaders += 1;
+        nodes.swap(0, position.unwrap_or_default());
+    }
+}

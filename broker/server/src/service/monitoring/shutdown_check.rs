@@ -1,0 +1,72 @@
+//! Checks whether a node or a rack can be stopped: the cluster keeps serving, and nothing depends on
+//! those nodes alone.
+
+use std::collections::BTreeSet;
+
+use super::MonitoringService;
+use super::health::Health;
+use crate::access::{Principal, Resource, Right};
+use crate::cluster::NodeId;
+use crate::error::BrokerError;
+
+impl MonitoringService {
+    pub(crate) async fn health_without(
+        &self,
+        principal: &Principal,
+        node: NodeId,
+    ) -> Result<Health, BrokerError> {
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
+        let view = self.node.shared_member_view()?;
+        if !view.nodes.contains_key(&node) {
+            let known: Vec<String> = view.nodes.keys().map(ToString::to_string).collect();
+            return Err(BrokerError::InvalidArgument {
+                field: "without_node_id".into(),
+                why: format!("there is no node {node}; the cluster has nodes {}", known.join(", ")),
+            });
+        }
+        Ok(self.check_shutdown(principal, &[node], &format!("node {node}")).await)
+    }
+
+    pub(crate) async fn health_without_rack(
+        &self,
+        principal: &Principal,
+        rack: &str,
+    ) -> Result<Health, BrokerError> {
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
+        let view = self.node.shared_member_view()?;
+        let quoted = |rack: &str| format!("'{}'", rack.escape_debug());
+        let in_racks = || view.nodes.values().filter(|node| !node.rack.is_empty());
+        let nodes: Vec<NodeId> = in_racks().filter(|it| it.rack == rack).map(|it| it.id).collect();
+        if nodes.is_empty() {
+            let racks: BTreeSet<String> = in_racks().map(|node| quoted(&node.rack)).collect();
+            let known = match racks.is_empty() {
+                true => "no node has node.rack set".to_owned(),
+                false => format!("the cluster has racks {}", Vec::from_iter(racks).join(", ")),
+            };
+            return Err(BrokerError::InvalidArgument {
+                field: "rack".into(),
+                why: format!("there is no rack {}; {known}", quoted(rack)),
+            });
+        }
+        Ok(self.check_shutdown(principal, &nodes, &format!("rack {}", quoted(rack))).await)
+    }
+
+    /// `subject` names the nodes in the problems.
+    async fn check_shutdown(
+        &self,
+        principal: &Principal,
+        nodes: &[NodeId],
+        subject: &str,
+    ) -> Health {
+        let mut health = Health::default();
+        if let Err(why) = self.node.catch_up_with_metadata().await {
+            health.problem(format!("the metadata group has no responding leader ({why})"));
+            return health;
+        }
+        let name = |topic: &str| self.authorizer.reported_name(principal, topic);
+        for why in self.node.shutdown_blockers_of(nodes, subject, name).await {
+            health.problem(why);
+        }
+        health
+    }
+}

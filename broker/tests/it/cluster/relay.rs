@@ -1,0 +1,279 @@
+//! Two nodes whose link is broken connect through a third.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use highwater_proto::internal::relay_service_client::RelayServiceClient;
+use highwater_proto::internal::{TunnelRequest, TunnelResponse};
+use highwater_proto::v1;
+use highwater_testing::free_address;
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tonic::{Code, Request, Status, Streaming};
+
+use super::nodes::{Nodes, index_of};
+use super::processes::Process;
+use super::tls::TestPki;
+use crate::certs::CertificateFiles;
+use crate::harness::*;
+
+const RELAYED: &str = "the direct link to a peer is broken";
+const RESTORED: &str = "the direct link to a peer works again";
+
+/// Nodes behind proxies, each of which can drop the traffic of one other node. They are processes,
+/// because only its owner tells a direct connection from that of a tunnel.
+struct Network {
+    nodes: Vec<Process>,
+    /// For each node, the process whose connections its proxy drops.
+    blocked: Vec<watch::Sender<Option<u32>>>,
+    _proxies: JoinSet<()>,
+    _dir: TempDir,
+}
+
+impl Network {
+    async fn start(count: u64, pki: Option<&TestPki>) -> Self {
+        let (dir, mut proxies) = (tempfile::tempdir().unwrap(), JoinSet::new());
+        let (mut seeds, mut internal, mut blocked) = (Vec::new(), Vec::new(), Vec::new());
+        for _ in 0..count {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let (upstream, pid) = (free_address(), watch::Sender::new(None));
+            seeds.push(listener.local_addr().unwrap().to_string());
+            proxies.spawn(proxy(listener, upstream.clone(), pid.subscribe()));
+            internal.push(upstream);
+            blocked.push(pid);
+        }
+        let mut nodes = Vec::new();
+        for id in 1..=count {
+            let mut flags = vec![
+                format!("--seeds={}", seeds.join(",")),
+                format!("--internal-advertise={}", seeds[index_of(id)]),
+            ];
+            if let Some(pki) = pki {
+                let CertificateFiles { certificate, key, .. } = pki.node(id);
+                let files = [("cert", certificate), ("key", key), ("ca", pki.ca_file())];
+                flags.extend(files.map(|(name, path)| {
+                    format!("--set=internal_tls.{name}_file={}", path.display())
+                }));
+            }
+            let data_dir = dir.path().join(format!("node-{id}"));
+            let mut node = Process::prepare(data_dir, &internal[index_of(id)], &flags);
+            node.run();
+            nodes.push(node);
+        }
+        for node in &nodes {
+            node.ready().await;
+        }
+        Self { nodes, blocked, _proxies: proxies, _dir: dir }
+    }
+
+    fn node(&mut self, id: u64) -> &mut Process {
+        &mut self.nodes[index_of(id)]
+    }
+
+    fn clients(&self, id: u64) -> Clients {
+        Clients::connect(self.nodes[index_of(id)].client_address.parse().unwrap())
+    }
+
+    async fn metadata_leader(&self) -> u64 {
+        let client = highwater_client::Client::connect(&self.nodes[0].client_address).await;
+        let admin = client.unwrap().admin();
+        soon("a metadata leader", async {
+            loop {
+                if let Some(leader) = admin.cluster_info().await.unwrap().metadata_leader {
+                    return leader;
+                }
+            }
+        })
+        .await
+    }
+
+    /// Drops the bytes of the connections that `from` has opened, or will open, to `to`.
+    fn block(&self, from: u64, to: u64) {
+        self.blocked[index_of(to)].send_replace(Some(self.nodes[index_of(from)].pid()));
+    }
+
+    fn unblock_all(&self) {
+        for pid in &self.blocked {
+            pid.send_replace(None);
+        }
+    }
+
+    /// Waits until a node has logged `message` about `peer` this many times. Returns the last line.
+    async fn logged(&self, id: u64, message: &str, peer: u64, times: usize) -> Value {
+        let line = || {
+            let log = self.nodes[index_of(id)].log_output();
+            let lines = log.lines().filter(|line| line.contains(message));
+            let lines = lines.filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            lines.filter(|line| line["node"] == peer).nth(times - 1)
+        };
+        until(format!("node {id} logging '{message}'"), || async { line().is_some() }).await;
+        line().unwrap()
+    }
+
+    /// Creates a topic whose only replica is on `leader`, with requests to the node `through`.
+    async fn create_topic(&self, through: u64, leader: u64) {
+        let clients = self.clients(through);
+        let create = v1::TopicServiceCreateRequest {
+            name: "orders".into(),
+            partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        until("the topic being created", || async {
+            let created = clients.topics().create(create.clone()).await;
+            created.err().is_none_or(|status| status.code() == Code::AlreadyExists)
+        })
+        .await;
+        let (topic, node_ids) = ("orders".to_owned(), vec![leader]);
+        let reassign = v1::ReassignPartitionRequest { topic, node_ids, ..Default::default() };
+        until("the move being accepted", || async {
+            clients.cluster().reassign_partition(reassign.clone()).await.is_ok()
+        })
+        .await;
+        until("the replica moving", || async {
+            let request = v1::TopicServiceGetRequest { name: "orders".into() };
+            let topic =
+                clients.topics().get(request).await.ok().and_then(|it| it.into_inner().topic);
+            let partition = topic.and_then(|mut topic| topic.partitions.pop());
+            partition.is_some_and(|it| it.leader == leader && it.replicas == [leader])
+        })
+        .await;
+    }
+
+    /// Publishes a value through a node that forwards it, and reads it back there.
+    async fn round_trip(&self, through: u64, value: &str) {
+        let clients = self.clients(through);
+        let offset = clients.publish("orders", 0, &[value]).await.base_offset;
+        until("the value being read", || async {
+            let at = v1::position::At::Offset(offset);
+            let fetched = clients.fetch("orders", 0, at).await;
+            fetched.is_ok_and(|fetched| values(&fetched.records) == [value])
+        })
+        .await;
+    }
+}
+
+async fn proxy(listener: TcpListener, upstream: String, blocked: watch::Receiver<Option<u32>>) {
+    let mut connections = JoinSet::new();
+    while let Ok((mut from, caller)) = listener.accept().await {
+        while connections.try_join_next().is_some() {}
+        let (upstream, mut blocked) = (upstream.clone(), blocked.clone());
+        let own = listener.local_addr().unwrap();
+        connections.spawn(async move {
+            let Ok(mut to) = TcpStream::connect(upstream).await else { return };
+            _ = (from.set_nodelay(true), to.set_nodelay(true));
+            let is_blocked = |pid: &Option<u32>| pid.is_some_and(|pid| owns(pid, caller, own));
+            tokio::select! {
+                biased;
+                _ = blocked.wait_for(is_blocked) => {}
+                _ = tokio::io::copy_bidirectional(&mut from, &mut to) => return,
+            }
+            // Both sockets stay open, so that neither node gets an error.
+            _ = blocked.wait_for(Option::is_none).await;
+        });
+    }
+}
+
+/// Whether a process has opened the connection between these loopback addresses.
+fn owns(pid: u32, from: SocketAddr, to: SocketAddr) -> bool {
+    let ends = format!(":{:04X} 0100007F:{:04X} ", from.port(), to.port());
+    let find_socket = |_| {
+        let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        let row = table[table.find(&ends)?..].lines().next()?;
+        Some(PathBuf::from(format!("socket:[{}]", row.split_whitespace().nth(8)?)))
+    };
+    // The table omits rows while it changes. If the socket has been closed, the result is moot.
+    let Some(socket) = (0..5).find_map(find_socket) else { return true };
+    let files = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    files.filter_map(|file| std::fs::read_link(file.path()).ok()).any(|target| target == socket)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+async fn node_without_a_link_to_the_metadata_leader_serves_clients() {
+    let pki = TestPki::new();
+    let mut network = Network::start(3, Some(&pki)).await;
+    let leader = network.metadata_leader().await;
+    let (cut_off, relay) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    network.block(cut_off, leader);
+    network.block(leader, cut_off);
+    network.logged(cut_off, RELAYED, leader, 1).await;
+    network.logged(leader, RELAYED, cut_off, 1).await;
+
+    network.create_topic(cut_off, leader).await;
+    // This takes many messages of a tunnel.
+    network.round_trip(cut_off, &"relayed ".repeat(100_000)).await;
+
+    network.unblock_all();
+    network.logged(cut_off, RESTORED, leader, 1).await;
+    network.logged(leader, RESTORED, cut_off, 1).await;
+    network.node(relay).kill();
+    network.round_trip(cut_off, "direct").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+async fn link_moves_to_another_relay_if_its_relay_dies() {
+    let mut network = Network::start(4, None).await;
+    network.create_topic(1, 2).await;
+    network.round_trip(1, "direct").await;
+    // Node 1 still receives from node 2, so it learns of the fault from that node's status.
+    network.block(1, 2);
+    let line = network.logged(1, RELAYED, 2, 1).await;
+    network.round_trip(1, "relayed").await;
+
+    let (first, second) = if line["relay"] == 3 { (3, 4) } else { (4, 3) };
+    network.node(first).kill();
+    let line = network.logged(1, RELAYED, 2, 2).await;
+    assert_eq!(line["relay"], second);
+    network.round_trip(1, "relayed again").await;
+}
+
+/// Asks node 1 for a tunnel to `peer`, and starts HTTP/2 in it.
+async fn open_tunnel(
+    nodes: &Nodes,
+    cluster_id: &str,
+    sender: Option<u64>,
+    peer: u64,
+) -> Result<Streaming<TunnelResponse>, Status> {
+    let preface = Bytes::from_static(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+    let messages = [(peer, Bytes::new()), (0, preface)];
+    let messages = messages.map(|(node_id, data)| TunnelRequest { node_id, data });
+    let mut request = Request::new(stream::iter(messages).chain(stream::pending()));
+    request.metadata_mut().insert("highwater-cluster-id", cluster_id.parse().unwrap());
+    if let Some(sender) = sender {
+        request.metadata_mut().insert("highwater-node-id", sender.into());
+    }
+    let channel = Clients::connect(nodes.broker(0).internal_addr()).channel();
+    let opened = soon("a response", RelayServiceClient::new(channel).tunnel(request)).await;
+    opened.map(tonic::Response::into_inner)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tunnel_leads_only_from_a_member_to_another_member() {
+    let mut nodes = Nodes::start(|_| {}).await;
+    let cluster = nodes.cluster_id(0);
+    for (cluster_id, sender, peer, why) in [
+        ("another", Some(2), 3, "belongs to cluster another"),
+        (&*cluster, None, 3, "only from other nodes"),
+        (&*cluster, Some(9), 3, "node 9 is not in this node's metadata"),
+        (&*cluster, Some(2), 9, "node 9 is not in this node's metadata"),
+        (&*cluster, Some(2), 1, "must lead to another node"),
+    ] {
+        let status = open_tunnel(&nodes, cluster_id, sender, peer).await.unwrap_err();
+        assert!(status.message().contains(why), "{status}");
+    }
+
+    let mut responses = open_tunnel(&nodes, &cluster, Some(2), 3).await.unwrap();
+    let settings = soon("the peer's settings", responses.message()).await.unwrap().unwrap();
+    assert!(!settings.data.is_empty());
+    nodes.stop(2).await;
+    soon("the tunnel closing", responses.count()).await;
+    let status = open_tunnel(&nodes, &cluster, Some(2), 3).await.unwrap_err();
+    assert!(status.message().contains("cannot connect to node 3"), "{status}");
+}

@@ -165,7 +165,7 @@ impl Dialer {
 
     async fn check_guard(&self, route: Route, address: &str) -> io::Result<()> {
         let Some(guard) = &self.guard else { return Ok(()) };
-        let relay = route.relay().map(|relay| relay.id);
+        let relay = route.relay_id();
         let unguarded = Self { guard: None, executor: None, ..self.with_route(route) };
         guard.check(&unguarded, address, relay).await
     }

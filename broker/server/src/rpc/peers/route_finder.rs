@@ -156,33 +156,41 @@ impl Link {
         }
     }
 
-    /// Takes `route`, and the next relay whenever one fails. Returns if there is none.
-    async fn use_relays(&self, mut route: Route) {
-        loop {
+    /// Takes `first`, and the next relay whenever one fails. Returns if there is none.
+    async fn use_relays(&self, first: Route) {
+        let mut next = Some(first);
+        while let Some(route) = next {
             self.switch_to(route.clone());
-            let relay = route.relay().map(|relay| relay.id);
             tracing::warn!(
                 node = self.peer,
                 address = self.address,
-                relay,
+                relay = route.relay_id(),
                 "the direct link to a peer is broken; relaying its connections through another node"
             );
-            self.wait_until_broken(&route).await;
-            let Some(next) = self.find_relay(0, relay).await else { return };
-            route = next;
+            next = self.find_replacement(&route).await;
         }
     }
 
-    async fn wait_until_broken(&self, route: &Route) {
+    /// Waits until `route` fails, and returns another one if there is any.
+    async fn find_replacement(&self, route: &Route) -> Option<Route> {
         let mut backoff = BACKOFF;
         loop {
+            sleep(backoff.next_delay()).await;
             if !self.is_silent() {
                 backoff.reset();
-            } else if !self.works(route).await {
-                return;
+                continue;
             }
-            // The link stays silent until the peer has repaired its own direction.
-            sleep(backoff.next_delay()).await;
+            // The link also stays silent until the peer has repaired its own direction.
+            if self.works(route).await || !self.is_silent() {
+                continue;
+            }
+            if let Some(next) = self.find_relay(backoff.failures(), route.relay_id()).await {
+                return Some(next);
+            }
+            // A relay that still reports both links may only be busy.
+            if self.is_silent() && self.possible_relays().is_empty() {
+                return None;
+            }
         }
     }
 
@@ -199,7 +207,7 @@ impl Link {
                 route.relay().is_none() || report.member.internal_address == self.address
             }
             Err(error) => {
-                let relay = route.relay().map(|relay| relay.id);
+                let relay = route.relay_id();
                 tracing::debug!(node = self.peer, relay, %error, "a probe of a route failed");
                 false
             }

@@ -53,6 +53,10 @@ impl Route {
         self.relay.as_deref()
     }
 
+    pub(super) fn relay_id(&self) -> Option<NodeId> {
+        self.relay().map(|relay| relay.id)
+    }
+
     pub(super) fn is_replaced(&self) -> bool {
         self.replaced.is_cancelled()
     }

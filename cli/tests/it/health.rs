@@ -19,7 +19,7 @@ fn wait_fails_while_a_node_is_down_and_succeeds_when_it_returns() {
     runtime.block_on(cluster.kill(2));
     std::thread::scope(|scope| {
         let long_wait = scope.spawn(|| wait("60s"));
-        let short_wait = wait("3s");
+        let short_wait = wait("8s");
         let printed = stdout(&short_wait);
         assert_eq!(short_wait.status.code(), Some(10), "{printed}");
         assert!(printed.contains("node 3") && !printed.contains("listen.advertise"), "{printed}");

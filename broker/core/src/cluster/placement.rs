@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use highwater_proto::internal::PartitionPlacement;
 
+use self::caution::boot_time;
 use self::loads::Loads;
 use super::metadata::Metadata;
 use super::node::Node;
@@ -59,6 +60,16 @@ impl ClusterState {
         self.nodes.iter().filter(|node| !node.is_leaving)
     }
 
+    /// Returns the live nodes whose disks and files are unknown.
+    pub(crate) fn unmeasured(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.iter().filter(|node| node.is_up() && node.is_unmeasured).map(|node| node.id)
+    }
+
+    /// Whether a node will have a replica once the moves in progress have finished.
+    pub(crate) fn is_assigned(&self, node: NodeId) -> bool {
+        self.metadata.topics.partition_counts(node).target_replicas > 0
+    }
+
     pub(crate) fn moving(&self) -> impl Iterator<Item = &PartitionView> {
         self.metadata.topics.moving().filter_map(|group| self.metadata.topics.partition(group))
     }
@@ -73,10 +84,13 @@ impl ClusterState {
             for node in arriving(partition) {
                 layout.expect_arrival(node, self.loads.bytes_left(partition.group, node));
             }
-            for (_, node) in &partition.replicas {
-                if !partition.target_nodes().any(|it| it == *node) {
-                    layout.expect_departure(*node, self.loads.bytes(partition.group));
-                }
+            let is_departing = |node: &NodeId| !partition.target_nodes().any(|it| it == *node);
+            for node in partition.replica_nodes().filter(is_departing) {
+                layout.expect_departure(node, self.loads.bytes(partition.group));
+            }
+            // An abandoned copy keeps its files until the move ends.
+            for node in partition.leaving.iter().map(|(_, node)| *node).filter(is_departing) {
+                layout.expect_departure(node, 0);
             }
         }
         layout
@@ -117,8 +131,14 @@ impl Node {
     pub(crate) fn cluster_state(&self) -> ClusterState {
         let (metadata, now_ms) = (self.metadata(), self.inner.deps.clock.wall_ms());
         let mut levels = metadata.nodes.keys().map(|node| self.inner.peers.level(*node));
+        let mut nodes = self.node_statuses().facts(&metadata, now_ms);
+        let boot_time = boot_time(&self.inner.balance_policy);
+        for node in nodes.iter_mut().filter(|node| node.is_up()) {
+            node.has_just_returned =
+                self.time_since_overdue(node.id).is_some_and(|it| it < boot_time);
+        }
         ClusterState {
-            nodes: self.node_statuses().facts(&metadata, now_ms),
+            nodes,
             loads: self.inner.surveys.last(),
             now_ms,
             is_upgrading: self.inner.deps.feature_level > metadata.feature_level

@@ -279,10 +279,9 @@ impl Node {
             ));
         }
         let (voters, lost_nodes): (Vec<NodeId>, _) = match &lost.partition {
-            Some(partition) => (
-                partition.replicas.iter().map(|(_, node)| *node).collect(),
-                self.nodes_with_lost_replicas(partition),
-            ),
+            Some(partition) => {
+                (partition.replica_nodes().collect(), self.nodes_with_lost_replicas(partition))
+            }
             None => {
                 let metadata = self.metadata();
                 (metadata.metadata_target().voters.into_values().collect(), Vec::new())

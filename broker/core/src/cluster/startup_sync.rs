@@ -50,7 +50,7 @@ impl Assignment {
             (metadata.nodes.get(&node)?.metadata_replica_id, voters, false)
         } else {
             let partition = metadata.topics.partition(raft_group)?;
-            let voters = partition.replicas.iter().map(|(_, node)| *node).collect();
+            let voters = partition.replica_nodes().collect();
             (partition.assigned_to(node)?, voters, !partition.target.is_empty())
         };
         voters.contains(&node).then_some(Self { replica, voters, is_moving })

@@ -98,6 +98,12 @@ impl PartitionView {
         all.filter(|(_, on)| *on == node).map(|(id, _)| *id).max()
     }
 
+    /// Returns the nodes of its replicas, without those that a reassignment is adding.
+    #[doc(hidden)]
+    pub fn replica_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.replicas.iter().map(|(_, node)| *node)
+    }
+
     /// Returns the partition's nodes once any reassignment has finished, preferred leader first.
     pub fn target_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         let placed = if self.target.is_empty() { &self.replicas } else { &self.target };

@@ -92,7 +92,7 @@ async fn assert_all_events(nodes: &Nodes) {
 fn placement(nodes: &Nodes, topic: &str) -> Vec<Vec<u64>> {
     let view = nodes.broker(0).node().view();
     let holders = view.topics[topic].partitions.iter().map(|partition| {
-        let mut holders: Vec<u64> = partition.replicas.iter().map(|(_, node)| *node).collect();
+        let mut holders: Vec<u64> = partition.replica_nodes().collect();
         holders.sort_unstable();
         holders
     });
@@ -243,14 +243,7 @@ async fn dead_node_is_not_replaced_on_a_nearly_full_disk() {
     let mut nodes = start_without_racks(3).await;
     let full = nodes.prepare_extra_node();
     nodes.set_space(full, disk_with_use(85));
-    set_balance(&nodes, false).await;
     nodes.run_until_ready(full).await;
-    until("every node knowing every disk", || async {
-        let mut conditions = nodes.running().flat_map(|broker| broker.node().node_conditions());
-        conditions.all(|it| it.disk_free_bytes.is_some())
-    })
-    .await;
-    set_balance(&nodes, true).await;
     nodes.stop(2).await;
     let report = report_with_obstacle(&nodes, "the space to stay below 80 % of its disk").await;
     assert_eq!(moves_for(&report, MoveReason::Replacement), (0, 0), "{report:?}");

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use highwater_broker::config::Config;
 use highwater_proto::v1;
+use highwater_storage::DiskSpace;
 
 use super::nodes::*;
 use crate::harness::*;
@@ -56,7 +57,7 @@ async fn healthy(nodes: &Nodes, index: usize) {
 fn replica_nodes(nodes: &Nodes, index: usize) -> Vec<Vec<u64>> {
     let view = nodes.broker(index).node().view();
     let partitions = view.topics["orders"].partitions.iter();
-    partitions.map(|p| p.replicas.iter().map(|(_, node)| *node).collect()).collect()
+    partitions.map(|p| p.replica_nodes().collect()).collect()
 }
 
 /// Waits until the preferred leader leads partition 0 and the replicas at `indexes` agree on its
@@ -284,7 +285,11 @@ async fn partition_count_can_increase_but_not_decrease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
-    let mut nodes = Nodes::start(|config| config.cluster.leader_balance_ms = 200).await;
+    let mut nodes = Nodes::prepare(|config| config.cluster.leader_balance_ms = 200);
+    // The plan depends on the disks' use, which other programs on this machine change.
+    let space = DiskSpace { free_bytes: 90 << 30, total_bytes: 100 << 30 };
+    (0..3).for_each(|index| nodes.set_space(index, space));
+    nodes.run_all().await;
     create(&nodes, 8, 2).await;
     let fourth = nodes.join_extra_node().await;
     let before = replica_nodes(&nodes, fourth);

@@ -65,6 +65,8 @@ impl Nodes {
             config.node_workers = Some(workers);
             config.raft.tick_ms = 30;
             config.cluster_finalize_after_ms = 0;
+            // A test that runs slowly must not find its partitions moved.
+            config.cluster_balance_check_ms = 86_400_000;
             config.node.seeds = seeds.clone();
             config.listen.internal = seed.clone();
             config.listen.client = free_address();

@@ -25,7 +25,7 @@ async fn wait_reassigned(nodes: &Nodes, index: usize) -> Vec<u64> {
         partition().target.is_empty() && partition().joined_from != 0
     })
     .await;
-    partition().replicas.iter().map(|(_, node)| *node).collect()
+    partition().replica_nodes().collect()
 }
 
 /// Publishes to the leader until `done` is set. Returns the acknowledged values in order.
@@ -84,7 +84,7 @@ async fn partition_moves_away_from_its_leader_under_load() {
 
 fn moved_from(nodes: &Nodes) -> Vec<u64> {
     let view = nodes.broker(0).node().view();
-    view.topics["orders"].partitions[0].replicas.iter().map(|(_, node)| *node).collect()
+    view.topics["orders"].partitions[0].replica_nodes().collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

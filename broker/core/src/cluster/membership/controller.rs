@@ -109,7 +109,7 @@ impl Node {
     async fn advance_moves(&self, queue: &mut MoveQueue) -> Result<(), BrokerError> {
         let clock = &self.inner.deps.clock;
         if let Some(occasion) = queue.occasion(&self.cluster_state(), clock.monotonic()) {
-            let state = self.survey(Vec::new()).await?;
+            let state = self.survey(Vec::new()).await;
             let plan = move || (occasion.plan(&state), state);
             let (plan, state) = self.run_blocking(plan).await;
             queue.replace(&state, occasion, plan.moves, clock.monotonic());

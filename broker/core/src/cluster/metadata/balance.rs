@@ -24,6 +24,12 @@ pub(crate) fn is_for_balance(reason: MoveReason) -> bool {
     reason >= MoveReason::Racks
 }
 
+/// Whether a move is made only while balancing is on.
+pub(crate) fn is_automatic(cause: MoveCause) -> bool {
+    cause.reason() == MoveReason::Replacement
+        || (cause.is_background && is_for_balance(cause.reason()))
+}
+
 /// Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Balance {
@@ -67,14 +73,18 @@ impl Balance {
 
     pub(super) fn move_started(&mut self, reassign: &ReassignPartition) {
         let group = reassign.group_id;
-        let Some(cause) = reassign.cause else {
-            self.causes.remove(&group);
-            return;
-        };
-        self.causes.insert(group, cause);
-        if cause.reason() == MoveReason::Assignment {
+        let reason = reassign.cause.unwrap_or_default().reason();
+        // A user's choice counts from the end of its move, unless it ends by being cancelled.
+        if self.cause(group).reason() == MoveReason::Assignment
+            && !matches!(reason, MoveReason::Assignment | MoveReason::Cancellation)
+        {
             self.pin(group);
-        } else if is_for_balance(cause.reason()) {
+        }
+        match reassign.cause {
+            Some(cause) => self.causes.insert(group, cause),
+            None => _ = self.causes.remove(&group),
+        }
+        if is_for_balance(reason) {
             // Only an operator's rebalance moves a pinned partition, and takes it over.
             self.pinned.remove(&group);
         }
@@ -86,7 +96,10 @@ impl Balance {
         left: impl Iterator<Item = NodeId>,
         now_ms: i64,
     ) {
-        if self.causes.remove(&group).is_some_and(|cause| is_for_balance(cause.reason())) {
+        let reason = self.causes.remove(&group).unwrap_or_default().reason();
+        if reason == MoveReason::Assignment {
+            self.pin(group);
+        } else if is_for_balance(reason) {
             left.for_each(|node| self.departures.insert((group, node), now_ms));
         }
     }
@@ -158,11 +171,7 @@ impl Metadata {
         self.balance.forget_old_departures(now_ms);
         for reassign in &batch.moves {
             // The controller may have planned it just before an operator turned balancing off.
-            let needs_mode = reassign.cause.is_some_and(|cause| {
-                cause.reason() == MoveReason::Replacement
-                    || (cause.is_background && is_for_balance(cause.reason()))
-            });
-            if self.balance.is_on || !needs_mode {
+            if self.balance.is_on || !reassign.cause.is_some_and(is_automatic) {
                 // The proposer finds out from the metadata which ones were rejected.
                 self.reassign(reassign);
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use highwater_proto::internal::NodeStatus;
 use parking_lot::Mutex;
@@ -15,6 +16,8 @@ pub(crate) struct StatusBoard {
     pub(super) measured: Mutex<NodeStatus>,
     pub(super) is_disk_stalled: AtomicBool,
     pub(super) received: Mutex<BTreeMap<NodeId, Arc<NodeStatus>>>,
+    /// The last monotonic time at which a node had been silent for long enough to be replaced.
+    pub(super) overdue_at: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
 impl StatusBoard {

@@ -44,6 +44,19 @@ impl Node {
         self.is_alive(node) && !is_full && !self.is_disk_stalled(node)
     }
 
+    /// Returns the time since a node was last silent for long enough to be replaced.
+    pub(crate) fn time_since_overdue(&self, node: NodeId) -> Option<Duration> {
+        let at = self.inner.statuses.overdue_at.lock().get(&node).copied()?;
+        Some(self.inner.deps.clock.monotonic().saturating_sub(at))
+    }
+
+    fn record_overdue(&self, silent: &[SilentPeer]) {
+        let (now, policy) = (self.inner.deps.clock.monotonic(), self.inner.balance_policy);
+        let overdue =
+            silent.iter().filter(|it| Duration::from_millis(it.silent_ms) >= policy.replace_after);
+        self.inner.statuses.overdue_at.lock().extend(overdue.map(|it| (it.node_id, now)));
+    }
+
     pub(crate) fn own_status(&self) -> NodeStatus {
         let metadata = self.metadata();
         let silent = metadata.nodes.keys().filter(|node| !self.is_alive(**node)).map(|&node_id| {
@@ -103,6 +116,7 @@ impl Node {
             }
             self.set_disk_stalled(syncs.iter().any(|(_, checks)| *checks >= STALLED_CHECKS));
             let status = self.own_status();
+            self.record_overdue(&status.silent);
             let silent: Vec<NodeId> = status.silent.iter().map(|peer| peer.node_id).collect();
             let condition = (
                 silent,

@@ -9,6 +9,7 @@ use highwater_proto::internal::{NodeStatus, SilentPeer};
 use crate::cluster::NodeId;
 use crate::cluster::membership::majority::format_list;
 use crate::cluster::metadata::Metadata;
+use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::planner::{Disk, NodeFacts};
 
 /// A link is reported as broken after this much silence. Nodes that start connect sooner.
@@ -208,6 +209,8 @@ impl NodeStatuses {
                 is_leaving: node.is_draining,
                 is_in_maintenance: metadata.balance.maintenance_until_ms(node.id, now_ms).is_some(),
                 is_impaired: status.is_some_and(|it| it.is_disk_full || it.is_disk_stalled),
+                is_unmeasured: status.is_none() && metadata.feature_level >= BALANCE_LEVEL,
+                has_just_returned: false,
                 disk,
                 replicas_max: status.and_then(|it| usize::try_from(it.replicas_max).ok()),
             }

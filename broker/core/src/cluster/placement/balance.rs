@@ -11,7 +11,7 @@ use highwater_proto::v1::{self, MoveReason};
 
 use super::moves::{Balancer, Move};
 use super::replication::{CONCURRENT_PROPOSALS_MAX, ReplicaSet};
-use super::report::BalanceReport;
+use super::report::{BalanceReport, CachedReport};
 use crate::cluster::metadata::balance::{BALANCE_LEVEL, is_for_balance};
 use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
@@ -48,21 +48,22 @@ impl Node {
     pub async fn balance_report(&self) -> Result<Arc<BalanceReport>, BrokerError> {
         self.shared_member_view()?;
         let (clock, mut cache) = (&self.inner.deps.clock, self.inner.balance_report.lock().await);
-        let is_on = self.metadata().balance.is_on;
-        let is_usable = |(report, until): &&(Arc<BalanceReport>, _)| {
-            clock.monotonic() < *until && report.response.is_on == is_on
-        };
-        if let Some((report, _)) = cache.as_ref().filter(is_usable) {
-            return Ok(Arc::clone(report));
+        let premises = self.cluster_state().premises();
+        let is_usable =
+            |it: &&CachedReport| clock.monotonic() < it.until && it.premises == premises;
+        if let Some(cached) = cache.as_ref().filter(is_usable) {
+            return Ok(Arc::clone(&cached.report));
         }
-        let (state, timer) = (self.survey(Vec::new()).await?, Arc::clone(clock));
+        let (state, timer) = (self.survey(Vec::new()).await, Arc::clone(clock));
+        let premises = state.premises();
         let make = move || {
             let started_at = timer.monotonic();
             (Arc::new(state.report()), timer.monotonic() - started_at)
         };
         let (report, took) = self.run_blocking(make).await;
-        *cache = (took > CHEAP_REPORT)
-            .then(|| (Arc::clone(&report), clock.monotonic() + took * REUSE_FACTOR));
+        let until = clock.monotonic() + took * REUSE_FACTOR;
+        let cached = CachedReport { report: Arc::clone(&report), premises, until };
+        *cache = (took > CHEAP_REPORT).then_some(cached);
         Ok(report)
     }
 
@@ -71,7 +72,7 @@ impl Node {
     /// being reassigned.
     pub async fn rebalance(&self, execute: bool) -> Result<(Vec<PlannedMove>, usize), BrokerError> {
         self.shared_member_view()?;
-        let state = self.survey(Vec::new()).await?;
+        let state = self.survey_all_nodes(Vec::new()).await?;
         let metadata = Arc::clone(&state.metadata);
         let plan = move || state.plan(&BTreeSet::new(), Some(Balancer::Operator)).moves;
         let moves = self.run_blocking(plan).await;
@@ -188,8 +189,11 @@ impl Node {
     pub fn node_conditions(&self) -> Vec<v1::NodeCondition> {
         let state = self.cluster_state();
         let members = self.replica(METADATA_GROUP).map(|it| it.members()).unwrap_or_default();
-        let voters: BTreeSet<&NodeId> =
-            members.voters.iter().filter_map(|id| members.nodes.get(id)).collect();
+        let voters: BTreeSet<&NodeId> = members
+            .voters
+            .union(&members.outgoing)
+            .filter_map(|id| members.nodes.get(id))
+            .collect();
         let conditions = state.nodes.iter().map(|node| {
             let mut condition = v1::NodeCondition::default();
             condition.node_id = node.id;

@@ -9,11 +9,18 @@ use highwater_proto::v1::MoveReason;
 use super::{ClusterState, arriving};
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::planner::{Candidate, NodeFacts, choose_voters};
-use crate::cluster::{NodeId, PartitionView, ReplicaId};
+use crate::cluster::{BalancePolicy, NodeId, PartitionView, ReplicaId};
 
 /// A vote, or a replica that is being created, passes to another node once its node has been down
 /// for this long. That outlasts most restarts, and passing either back later costs little.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(30);
+/// After an outage, the last machine may be up this much later than the first.
+const BOOT_TIME: Duration = Duration::from_secs(300);
+
+/// Returns for how long a node counts as having just returned.
+pub(crate) fn boot_time(policy: &BalancePolicy) -> Duration {
+    BOOT_TIME.min(policy.replace_after)
+}
 
 /// Why the cluster starts no move for balance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +29,8 @@ pub(crate) enum Pause {
     /// The node is down, and has replicas.
     NodeDown(NodeId),
     Maintenance(NodeId),
+    /// The node is running, but has not reported its disk or its replicas.
+    Unmeasured(NodeId),
 }
 
 /// Why dead nodes are not replaced. Such an outage usually ends by itself, and rebuilding all its
@@ -60,11 +69,7 @@ impl ClusterState {
 
     /// Returns the overdue nodes that still have replicas, apart from those that are being removed.
     pub(crate) fn overdue(&self) -> impl Iterator<Item = NodeId> {
-        let is_assigned = |node| self.metadata.topics.partition_counts(node).target_replicas > 0;
-        self.active()
-            .filter(|node| self.is_overdue(node))
-            .map(|it| it.id)
-            .filter(move |it| is_assigned(*it))
+        self.active().filter(|it| self.is_overdue(it) && self.is_assigned(it.id)).map(|it| it.id)
     }
 
     /// Whether the cluster no longer depends on a dead node.
@@ -73,21 +78,26 @@ impl ClusterState {
     }
 
     pub(crate) fn wide_outage(&self) -> Option<WideOutage> {
+        self.wide_outage_with(NodeFacts::is_up)
+    }
+
+    fn wide_outage_with(&self, is_up: fn(&NodeFacts) -> bool) -> Option<WideOutage> {
         let live_racks: BTreeSet<&String> =
-            self.active().filter(|it| it.is_up()).map(|it| &it.rack).collect();
+            self.active().filter(|it| is_up(it)).map(|it| &it.rack).collect();
         if let Some(node) =
             self.active().find(|it| !it.rack.is_empty() && !live_racks.contains(&it.rack))
         {
             return Some(WideOutage::Rack(node.rack.clone()));
         }
         let (down, all) =
-            (self.active().filter(|node| !node.is_up()).count(), self.active().count());
+            (self.active().filter(|node| !is_up(node)).count(), self.active().count());
         (3 * down > all).then_some(WideOutage::Nodes { down, all })
     }
 
     /// Returns the nodes whose replicas balancing rebuilds elsewhere, if it is on.
     pub(crate) fn lost(&self) -> BTreeSet<NodeId> {
-        match self.wide_outage() {
+        // The first nodes that return from a wide outage must not cause the others' replacement.
+        match self.wide_outage_with(|node| node.is_up() && !node.has_just_returned) {
             Some(_) => BTreeSet::new(),
             None => self.overdue().collect(),
         }
@@ -109,12 +119,14 @@ impl ClusterState {
                 (!node.is_up() && !self.is_replaced(node.id)).then_some(Pause::NodeDown(node.id))
             }
         };
-        self.nodes.iter().find_map(of_node).or(self.is_upgrading.then_some(Pause::Upgrade))
+        let of_nodes = self.nodes.iter().find_map(of_node);
+        let of_nodes = of_nodes.or_else(|| self.unmeasured().next().map(Pause::Unmeasured));
+        of_nodes.or(self.is_upgrading.then_some(Pause::Upgrade))
     }
 
     pub(crate) fn has_live_majority(&self, partition: &PartitionView) -> bool {
-        let live = partition.replicas.iter().filter(|(_, node)| self.is_up(*node));
-        live.count() > partition.replicas.len() / 2
+        partition.replica_nodes().filter(|node| self.is_up(*node)).count()
+            > partition.replicas.len() / 2
     }
 
     pub(crate) fn wait_of(&self, partition: &PartitionView) -> Option<Wait> {

@@ -14,7 +14,7 @@ use crate::cluster::{GroupId, NodeId};
 
 /// Delay between leadership transfers, to spread out elections and client redirects.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval between checks for the end of a maintenance.
+/// Interval between checks for the end of a maintenance, and the first delay after one.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks whether this node can lead.
 const ABDICATION_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,10 +35,12 @@ pub(crate) enum Abdication {
 impl Abdication {
     /// Chooses among the able voters in turn. Returns `None` unless a majority can store entries: a
     /// new leader could then commit nothing, and producers would get timeouts instead of `DISK_FULL`.
+    /// A voter that `only_follows` stores entries, but declines to lead.
     pub(crate) fn successor(
         self,
         voters: &[NodeId],
         is_able: impl Fn(NodeId) -> bool,
+        only_follows: impl Fn(NodeId) -> bool,
         turn: usize,
     ) -> Option<NodeId> {
         let able: Vec<NodeId> = voters.iter().copied().filter(|node| is_able(*node)).collect();
@@ -46,7 +48,8 @@ impl Abdication {
             Self::FullDisk | Self::StalledDisk => voters.len() / 2 + 1,
             Self::Unconfirmed | Self::Maintenance | Self::Removal => 1,
         };
-        (able.len() >= needed).then(|| able[turn % able.len()])
+        let storing = voters.iter().filter(|node| able.contains(node) || only_follows(**node));
+        (!able.is_empty() && storing.count() >= needed).then(|| able[turn % able.len()])
     }
 }
 
@@ -60,19 +63,16 @@ impl Node {
             Some(Abdication::FullDisk)
         } else if self.unconfirmed_reason().is_some() {
             Some(Abdication::Unconfirmed)
-        } else if self.nodes_in_maintenance().contains(&self.id()) {
+        } else if self.is_in_maintenance(self.id()) {
             Some(Abdication::Maintenance)
         } else {
             metadata.nodes.get(&self.id()).filter(|it| it.is_draining).map(|_| Abdication::Removal)
         }
     }
 
-    fn nodes_in_maintenance(&self) -> BTreeSet<NodeId> {
-        let (metadata, now_ms) = (self.metadata(), self.inner.deps.clock.wall_ms());
-        let nodes = metadata.nodes.keys().copied();
-        nodes
-            .filter(|node| metadata.balance.maintenance_until_ms(*node, now_ms).is_some())
-            .collect()
+    fn is_in_maintenance(&self, node: NodeId) -> bool {
+        let now_ms = self.inner.deps.clock.wall_ms();
+        self.metadata().balance.maintenance_until_ms(node, now_ms).is_some()
     }
 
     /// Periodically transfers leadership to the preferred leaders, until the node stops.
@@ -81,26 +81,29 @@ impl Node {
             0 => return,
             ms => Duration::from_millis(ms),
         };
+        let (mut delay, mut drained) = (interval, BTreeSet::new());
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(interval) => {}
-                () = self.end_of_maintenance() => {}
+                // The node may still be starting or catching up, so the attempts back off.
+                () = self.end_of_maintenance(&mut drained) => delay = MAINTENANCE_INTERVAL.min(interval),
+                () = tokio::time::sleep(delay) => {
+                    self.transfer_to_preferred_leaders().await;
+                    delay = interval.min(2 * delay);
+                }
             }
-            self.transfer_to_preferred_leaders().await;
         }
     }
 
-    /// Returns shortly after a node's maintenance has ended, when that node knows it too.
-    async fn end_of_maintenance(&self) {
-        let mut before = self.nodes_in_maintenance();
+    /// Keeps `drained` current, and returns once a node has left it.
+    async fn end_of_maintenance(&self, drained: &mut BTreeSet<NodeId>) {
         loop {
-            tokio::time::sleep(MAINTENANCE_INTERVAL).await;
-            let now = self.nodes_in_maintenance();
-            if !before.is_subset(&now) {
-                return tokio::time::sleep(MAINTENANCE_INTERVAL).await;
+            let metadata = self.metadata();
+            let now = metadata.nodes.keys().copied().filter(|node| self.is_in_maintenance(*node));
+            if !std::mem::replace(drained, now.collect()).is_subset(drained) {
+                return;
             }
-            before = now;
+            tokio::time::sleep(MAINTENANCE_INTERVAL).await;
         }
     }
 
@@ -155,6 +158,10 @@ impl Node {
             requests.push(async move { self.accepts_leadership(node).await.then_some(node) });
         }
         let accepting: BTreeSet<NodeId> = join_all(requests).await.into_iter().flatten().collect();
+        let others = self.cluster_state().nodes.into_iter().filter(|it| it.id != self.id());
+        let following =
+            others.filter(|it| (it.is_in_maintenance || it.is_leaving) && self.can_store(it.id));
+        let following: BTreeSet<NodeId> = following.map(|it| it.id).collect();
         let mut transfers = Vec::new();
         for (turn, (group, replica)) in led.into_iter().enumerate() {
             let members = replica.members();
@@ -162,7 +169,8 @@ impl Node {
                 members.voters.iter().filter_map(|id| members.nodes.get(id)).copied().collect();
             let in_sync = replica.status().in_sync;
             let is_able = |node| accepting.contains(&node) && in_sync.contains(&node);
-            let Some(to) = reason.successor(&voters, is_able, turn) else { continue };
+            let only_follows = |node| following.contains(&node) && in_sync.contains(&node);
+            let Some(to) = reason.successor(&voters, is_able, only_follows, turn) else { continue };
             transfers.push(async move {
                 match replica.transfer_leadership(to).await {
                     Ok(_) => tracing::info!(group, to, ?reason, "moving leadership off this node"),
@@ -197,9 +205,15 @@ mod tests {
     #[test]
     fn leadership_is_spread_over_able_voters_if_they_are_a_majority() {
         let successor = |voters: &[NodeId], is_able: fn(NodeId) -> bool, turn| {
-            Abdication::FullDisk.successor(voters, is_able, turn)
+            Abdication::FullDisk.successor(voters, is_able, |_| false, turn)
         };
-        assert_eq!(Abdication::Maintenance.successor(&[1, 2, 3], |it| it == 3, 0), Some(3));
+        assert_eq!(
+            Abdication::Maintenance.successor(&[1, 2, 3], |it| it == 3, |_| false, 0),
+            Some(3)
+        );
+        let with_drained =
+            Abdication::StalledDisk.successor(&[1, 2, 3], |it| it == 3, |it| it == 2, 1);
+        assert_eq!(with_drained, Some(3));
         assert_eq!(
             [0, 1].map(|turn| successor(&[1, 2, 3], |it| it != 1, turn)),
             [Some(2), Some(3)]

@@ -11,13 +11,16 @@ use super::arriving;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{GroupId, NodeId};
 
-/// The result of a survey. A partition that no node has reported counts as empty.
+/// The result of a survey.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Loads {
     /// The highest size and traffic among each partition's replicas.
     partitions: HashMap<GroupId, (u64, u64)>,
     /// The sizes of the replicas that moves are creating.
     copied: HashMap<(GroupId, NodeId), u64>,
+    /// Whether a partition that no node has reported has an unknown size. If not, it counts as
+    /// empty, as it must while nodes of older releases report nothing.
+    pub(crate) is_complete: bool,
 }
 
 impl Loads {
@@ -36,6 +39,10 @@ impl Loads {
             *bytes = replica.size_bytes.max(*bytes);
             *events_per_s = replica.events_per_s.max(*events_per_s);
         }
+    }
+
+    pub(crate) fn is_unknown(&self, group: GroupId) -> bool {
+        self.is_complete && !self.partitions.contains_key(&group)
     }
 
     pub(crate) fn bytes(&self, group: GroupId) -> u64 {

@@ -63,7 +63,7 @@ impl Move {
     /// Returns the move that ends a partition's reassignment at the nodes that it began with.
     pub(crate) fn back(state: &ClusterState, partition: &PartitionView) -> Self {
         let is_background = state.metadata.balance.cause(partition.group).is_background;
-        let nodes = partition.replicas.iter().map(|(_, node)| *node).collect();
+        let nodes = partition.replica_nodes().collect();
         Self::new(
             state,
             partition,
@@ -115,9 +115,8 @@ pub(crate) struct Plan {
 impl ClusterState {
     /// Whether a plan with these `lost` nodes has something to repair. It visits few partitions.
     pub(crate) fn needs_repair(&self, lost: &BTreeSet<NodeId>) -> bool {
-        let is_assigned = |node| self.metadata.topics.partition_counts(node).target_replicas > 0;
         !lost.is_empty()
-            || self.nodes.iter().any(|node| node.is_leaving && is_assigned(node.id))
+            || self.nodes.iter().any(|node| node.is_leaving && self.is_assigned(node.id))
             || self.metadata.shortfalls(self.internal_replication_factor).next().is_some()
             || self.moving().any(|partition| self.stranded_on(partition).next().is_some())
     }
@@ -149,7 +148,10 @@ impl ClusterState {
                 let (bytes, events_per_s) = self.loads.of(view.group);
                 let mut partition = Partition::new(view.group, bytes);
                 partition.events_per_s = events_per_s;
-                partition.is_fixed = is_unsettled || is_pinned || !self.has_live_majority(view);
+                partition.is_fixed = is_unsettled
+                    || is_pinned
+                    || !self.has_live_majority(view)
+                    || self.loads.is_unknown(view.group);
                 partition.departed = departed.remove(&view.group).unwrap_or_default();
                 let index = layout.add_partition(partition, view.target_nodes());
                 if is_unsettled && balancer != Some(Balancer::Operator) {
@@ -203,14 +205,17 @@ impl ClusterState {
         if !stranded.is_empty() && is_optional() {
             return plan.moves.push(Move::back(self, view));
         }
+        let is_size_known = !self.loads.is_unknown(view.group);
         let mut replace = |layout: &mut Layout, node, reason| {
             // Without a live replica its size is unknown, so no node is known to have room.
             let can_start = match reason {
                 MoveReason::Replacement => self.has_live_majority(view),
                 _ => view.replicas.iter().any(|(_, on)| self.is_up(*on)),
             };
-            let has_moved = can_start && layout.replace(index, node, room_for(reason), reason);
-            if !has_moved {
+            let has_moved =
+                can_start && is_size_known && layout.replace(index, node, room_for(reason), reason);
+            let awaits_report = can_start && (!is_size_known || self.unmeasured().next().is_some());
+            if !has_moved && !awaits_report {
                 let stuck = if can_start { Stuck::NoRoom } else { Stuck::NoMajority };
                 *plan.stuck.entry((node, stuck)).or_default() += 1;
             }
@@ -239,8 +244,8 @@ impl ClusterState {
                 replace(layout, node, current);
             }
         }
-        if let Some(desired) =
-            desired.filter(|_| view.target.is_empty() && self.has_live_majority(view))
+        if let Some(desired) = desired
+            .filter(|_| is_size_known && view.target.is_empty() && self.has_live_majority(view))
         {
             layout.grow(index, desired);
         }

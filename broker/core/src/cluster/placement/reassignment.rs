@@ -27,12 +27,22 @@ use crate::replica::{PartitionHandle, Step};
 const QUORUM_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between checks for reassignments, and between the steps of one.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between checks of why a move that waits for a slot is made.
+const CAUSE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The moves that this node may execute at once, of each kind.
+struct Slots {
+    awaited: Semaphore,
+    background: Semaphore,
+}
 
 impl Node {
     /// Executes reassignments until the node stops.
     pub(crate) async fn move_loop(self) {
-        // Bound the network and disk load.
-        let slots = Semaphore::new(usize::try_from(self.inner.config.moves_max).unwrap_or(1));
+        // Bound the network and disk load. A repair never waits for a move that only balances.
+        let moves_max = usize::try_from(self.inner.config.moves_max).unwrap_or(1);
+        let slots =
+            Slots { awaited: Semaphore::new(moves_max), background: Semaphore::new(moves_max) };
         let mut in_progress = BTreeSet::new();
         let mut moves = FuturesUnordered::new();
         loop {
@@ -59,8 +69,19 @@ impl Node {
         metadata.topics.moving().filter(leads).collect()
     }
 
-    async fn move_while_leading(&self, group: GroupId, slots: &Semaphore) -> GroupId {
-        let Ok(_slot) = slots.acquire().await else { return group };
+    async fn move_while_leading(&self, group: GroupId, slots: &Slots) -> GroupId {
+        // A repair may take over a move that is still waiting for its slot.
+        let becomes_awaited = async {
+            while self.metadata().balance.cause(group).is_background {
+                tokio::time::sleep(CAUSE_INTERVAL).await;
+            }
+            slots.awaited.acquire().await
+        };
+        let is_background = self.metadata().balance.cause(group).is_background;
+        let _slot = tokio::select! {
+            slot = slots.background.acquire(), if is_background => slot,
+            slot = becomes_awaited => slot,
+        };
         loop {
             match self.move_one_step(group).await {
                 Ok(true) => tokio::time::sleep(POLL_INTERVAL).await,
@@ -264,7 +285,7 @@ impl Node {
         if new.is_empty() {
             return Ok(());
         }
-        let state = self.survey(vec![partition.group]).await?;
+        let state = self.survey_all_nodes(vec![partition.group]).await?;
         let bytes = state.loads.bytes(partition.group);
         // The state machine rejects a node that is not a member, and a draining one gives the replica up again.
         let new: Vec<NodeId> =

@@ -33,7 +33,7 @@ pub struct ReplicaSet {
 
 impl ReplicaSet {
     pub fn of(partition: &PartitionView) -> Self {
-        let current = || partition.replicas.iter().map(|(_, node)| *node);
+        let current = || partition.replica_nodes();
         let mut replicas: Vec<NodeId> = partition.target_nodes().collect();
         let is_new = |node: &NodeId| !current().any(|holder| holder == *node);
         let mut adding: Vec<NodeId> = replicas.iter().copied().filter(is_new).collect();
@@ -140,7 +140,7 @@ impl Node {
         if !ReplicaSet::of(partition).is_changing() {
             return Err(ReassignError::NotInProgress);
         }
-        let original = partition.replicas.iter().map(|(_, node)| *node).collect();
+        let original = partition.replica_nodes().collect();
         let desired = desired_replicas::after_move(partition, partition.replicas.len());
         Ok(self.set_target(partition, original, desired, MoveReason::Cancellation).await?)
     }
@@ -155,7 +155,8 @@ impl Node {
         validate_only: bool,
     ) -> Result<usize, BrokerError> {
         let topic = self.topic(name, "")?;
-        let state = self.survey(topic.partitions.iter().map(|it| it.group).collect()).await?;
+        let state =
+            self.survey_all_nodes(topic.partitions.iter().map(|it| it.group).collect()).await?;
         let mut changes =
             self.plan_replication_factor(&state, &topic.partitions, factor)?.into_iter();
         topic_config::check_replicas(&topic.config, factor)?;

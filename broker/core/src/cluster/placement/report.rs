@@ -11,7 +11,7 @@ use highwater_proto::v1::{self, MoveReason};
 use super::caution::{Pause, Wait, WideOutage};
 use super::moves::{Balancer, Plan, Stuck};
 use super::{ClusterState, arriving};
-use crate::cluster::metadata::balance::{BALANCE_LEVEL, is_for_balance};
+use crate::cluster::metadata::balance::{BALANCE_LEVEL, is_automatic};
 use crate::cluster::{NodeId, PartitionView};
 use crate::time::rounded;
 
@@ -67,8 +67,23 @@ pub struct BalanceReport {
     pub obstacles: Vec<Obstacle>,
 }
 
-/// The last report, and the monotonic time until which it is reused.
-pub(crate) type ReportCache = tokio::sync::Mutex<Option<(Arc<BalanceReport>, Duration)>>;
+/// The conditions whose change makes a report wrong, rather than only old.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Premises {
+    is_on: bool,
+    pause: Option<Pause>,
+    lost: BTreeSet<NodeId>,
+    destinations: Vec<NodeId>,
+}
+
+pub(crate) struct CachedReport {
+    pub(super) report: Arc<BalanceReport>,
+    pub(super) premises: Premises,
+    /// The monotonic time until which it is reused.
+    pub(super) until: Duration,
+}
+
+pub(crate) type ReportCache = tokio::sync::Mutex<Option<CachedReport>>;
 
 fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
@@ -98,15 +113,24 @@ impl Tally {
 }
 
 impl ClusterState {
+    pub(super) fn premises(&self) -> Premises {
+        let destinations = self.nodes.iter().filter(|node| node.is_destination());
+        Premises {
+            is_on: self.metadata.balance.is_on,
+            pause: self.pause(),
+            lost: self.lost(),
+            destinations: destinations.map(|node| node.id).collect(),
+        }
+    }
+
     pub(crate) fn report(&self) -> BalanceReport {
         // An upgrade pauses only the start of moves, so the plan still shows what follows it.
-        let is_whole = !matches!(self.pause(), Some(Pause::NodeDown(_) | Pause::Maintenance(_)));
+        let is_whole = matches!(self.pause(), None | Some(Pause::Upgrade));
         let plan = self.plan(&self.lost(), is_whole.then_some(Balancer::Controller));
         let (mut response, mut tally) = (v1::GetBalanceResponse::default(), Tally::default());
         for partition in self.moving() {
             let reason = self.metadata.balance.cause(partition.group).reason();
-            let from =
-                partition.replicas.iter().map(|(_, node)| *node).find(|node| self.is_up(*node));
+            let from = partition.replica_nodes().find(|node| self.is_up(*node));
             tally.total(reason).moving += 1;
             for node in arriving(partition) {
                 tally.copy(reason, from, node, self.loads.bytes_left(partition.group, node));
@@ -144,7 +168,7 @@ impl ClusterState {
         progress.planned = Some(v1::PlannedMove {
             topic: topic.name.clone(),
             partition: number,
-            from_node_ids: partition.replicas.iter().map(|(_, node)| *node).collect(),
+            from_node_ids: partition.replica_nodes().collect(),
             to_node_ids: partition.target_nodes().collect(),
         });
         progress.set_reason(reason);
@@ -193,8 +217,7 @@ impl ClusterState {
     /// Explains why the planned moves do not start.
     fn mode_obstacle(&self, plan: &Plan) -> Option<Obstacle> {
         if !self.metadata.balance.is_on {
-            let needs_mode = |reason| is_for_balance(reason) || reason == MoveReason::Replacement;
-            let automatic = || plan.moves.iter().filter(|it| needs_mode(it.cause.reason()));
+            let automatic = || plan.moves.iter().filter(|it| is_automatic(it.cause));
             let replicas: usize = automatic().map(|it| it.added.len()).sum();
             let leaders = automatic().filter(|it| it.from.first() != it.to.first()).count();
             let first = if self.metadata.feature_level < BALANCE_LEVEL {
@@ -205,6 +228,7 @@ impl ClusterState {
             let absent = match self.pause() {
                 Some(Pause::NodeDown(node)) => Some(format!("node {node} is down")),
                 Some(Pause::Maintenance(node)) => Some(format!("node {node} is drained")),
+                Some(Pause::Unmeasured(node)) => Some(format!("node {node} does not respond")),
                 Some(Pause::Upgrade) | None => None,
             };
             let effect = match &absent {
@@ -228,6 +252,9 @@ impl ClusterState {
         }
         let (urgency, why) = match self.pause()? {
             Pause::Upgrade => (Urgency::Detail, "the upgrade is finalized".to_owned()),
+            Pause::Unmeasured(node) => {
+                (Urgency::Detail, format!("node {node} reports the sizes of its replicas"))
+            }
             Pause::Maintenance(node) => {
                 let until_ms = self.metadata.balance.maintenance_until_ms(node, self.now_ms)?;
                 let left = rounded(until_ms.abs_diff(self.now_ms));
@@ -279,8 +306,7 @@ impl ClusterState {
         let mut by_remedy: BTreeMap<&str, (usize, Vec<String>)> = BTreeMap::new();
         for topic in self.metadata.topics.values() {
             for partition in &topic.partitions {
-                let current: Vec<NodeId> =
-                    partition.replicas.iter().map(|(_, node)| *node).collect();
+                let current: Vec<NodeId> = partition.replica_nodes().collect();
                 if !self.has_rack_majority(&current) {
                     continue;
                 }

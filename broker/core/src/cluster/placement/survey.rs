@@ -20,16 +20,32 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const TRAFFIC_INTERVAL_MIN: Duration = Duration::from_secs(30);
 
 impl Node {
+    /// Like [`Self::survey`], but fails if a live node does not respond. An operator can repeat a
+    /// request, and should not get a plan that leaves out a node.
+    pub(crate) async fn survey_all_nodes(
+        &self,
+        groups: Vec<GroupId>,
+    ) -> Result<ClusterState, BrokerError> {
+        let state = self.survey(groups).await;
+        let silent: Vec<NodeId> = state.unmeasured().collect();
+        if silent.is_empty() {
+            return Ok(state);
+        }
+        let why = format!("node {} did not report the sizes of its replicas", format_list(&silent));
+        Err(BrokerError::NotReady { why })
+    }
+
     /// Returns the current state with fresh sizes of `groups`, or of all partitions if it is empty.
-    /// Fails if a live node does not respond, because its replicas would count as empty.
-    pub(crate) async fn survey(&self, groups: Vec<GroupId>) -> Result<ClusterState, BrokerError> {
+    /// A live node that does not respond is unmeasured in it.
+    pub(crate) async fn survey(&self, groups: Vec<GroupId>) -> ClusterState {
         let (view, is_complete) = (self.shared_view(), groups.is_empty());
         let request =
             &GetMembersRequest { group_ids: groups, wants_loads: true, wants_proof: false };
         let statuses = self.node_statuses();
         let is_asked = |node: NodeId| {
+            // The response of a node that is only just connecting brings its first status.
             node == self.id()
-                || (self.is_connected(node)
+                || ((self.is_connected(node) || !statuses.by_node.contains_key(&node))
                     && statuses.reaches(node)
                     && self.feature_level_of(node) >= BALANCE_LEVEL)
         };
@@ -60,16 +76,16 @@ impl Node {
                 self.inner.statuses.record(node, status);
             }
         }
-        if !silent.is_empty() {
-            let why =
-                format!("node {} did not report the sizes of its replicas", format_list(&silent));
-            return Err(BrokerError::NotReady { why });
-        }
+        loads.is_complete = is_complete && metadata.feature_level >= BALANCE_LEVEL;
         let loads = Arc::new(loads);
         if is_complete {
             *self.inner.surveys.last.lock() = Arc::clone(&loads);
         }
-        Ok(ClusterState { loads, ..self.cluster_state() })
+        let mut state = ClusterState { loads, ..self.cluster_state() };
+        for node in &mut state.nodes {
+            node.is_unmeasured |= silent.contains(&node.id);
+        }
+        state
     }
 
     /// Handles `NodeService.GetMembers` with `wants_loads`.

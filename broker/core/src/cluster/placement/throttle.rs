@@ -2,7 +2,8 @@
 //! Kafka's settings say (KIP-73, ADR 34).
 //!
 //! In those, nodes have the rates, and topics list the replicas that they apply to. Only new replicas
-//! that do not vote yet are throttled, so a throttle never delays a commit.
+//! that do not vote yet are throttled, so a throttle never delays a commit. Our own limit applies
+//! only to the backlog, because a partition that grows faster could otherwise never move.
 
 mod rates;
 mod shaper;
@@ -78,7 +79,8 @@ impl Node {
         let mut receivers: BTreeMap<NodeId, (u64, BTreeSet<NodeId>)> = BTreeMap::new();
         for group in metadata.topics.moving() {
             let Some(partition) = metadata.topics.partition(group) else { continue };
-            let members = self.engine().get(group).map(|replica| replica.members());
+            let local = self.engine().get(group);
+            let members = local.as_ref().map(|replica| replica.members());
             let leader_rate = self.rate(metadata, Side::Leader, group, self.id());
             if let Some(rate) = leader_rate {
                 plan.rates
@@ -100,6 +102,11 @@ impl Node {
                 let is_new = members.as_ref().is_some_and(|it| !it.voters.contains(&replica));
                 if is_new && !limits.is_empty() {
                     plan.flows.insert((group, replica), limits);
+                    let kafka_rate = kafka_rate(metadata, Side::Leader, group, self.id())
+                        .or(kafka_rate(metadata, Side::Follower, group, node));
+                    if let Some(local) = local.as_ref().filter(|_| kafka_rate.is_none()) {
+                        plan.sizes.insert((group, replica), local.status().size_bytes);
+                    }
                 }
             }
         }

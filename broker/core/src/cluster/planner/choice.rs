@@ -34,7 +34,7 @@ impl Layout {
         free.min_by_key(|&index| {
             let node = &self.nodes[index];
             let is_unfit =
-                (!node.has_files(), !node.accepts(*bytes, Room::Minimal), !node.facts.is_up());
+                (!node.has_files(), !node.may_store(*bytes, Room::Minimal), !node.facts.is_up());
             let in_rack = self.in_rack_of(partition, index, leaving);
             let is_tight = !node.has_space(*bytes, Room::Safe);
             // Empty partitions would all go to the emptiest disk, and fill it together.

@@ -20,6 +20,8 @@ const DISK_SPREAD_GOAL: f64 = 0.06;
 const DISK_SLACK: f64 = DISK_SPREAD_MAX - DISK_SPREAD_GOAL;
 /// A replica that takes less of its disk is not worth a move for bytes.
 const DISK_SHARE_MIN: f64 = 1e-6;
+/// Measurements of equally used disks differ by less, which must not change a plan.
+const DISK_NOISE: f64 = 0.001;
 /// The replicas among which the largest or smallest is chosen.
 const SAMPLE: usize = 8;
 /// For the lesser goals, a node offers a topic's replicas in vain to at most this many others.
@@ -367,7 +369,7 @@ impl<'a> Sweep<'a> {
         };
         match self.goal {
             Goal::FreeSpace | Goal::Bytes { .. } => Size::Largest,
-            _ if use_with_mean_count(from) > use_with_mean_count(to) => Size::Largest,
+            _ if use_with_mean_count(from) > use_with_mean_count(to) + DISK_NOISE => Size::Largest,
             Goal::TopicSpread | Goal::ReplicaCount => Size::Smallest,
         }
     }

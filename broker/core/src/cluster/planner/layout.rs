@@ -34,6 +34,10 @@ pub(crate) struct NodeFacts {
     pub(crate) is_in_maintenance: bool,
     /// Whether its disk is full or stalled.
     pub(crate) is_impaired: bool,
+    /// Whether it has failed to report its disk and files, although its release does so.
+    pub(crate) is_unmeasured: bool,
+    /// Whether it has just returned from a downtime for which it would be replaced.
+    pub(crate) has_just_returned: bool,
     /// `None` if it has not reported this.
     pub(crate) disk: Option<Disk>,
     /// The most replicas that its limit on open files allows.
@@ -107,8 +111,14 @@ impl Node {
         self.share(peak_bytes) < use_max && capacity_bytes.saturating_sub(peak_bytes) >= free_min
     }
 
-    pub(super) fn accepts(&self, bytes: u64, room: Room) -> bool {
+    /// Whether nothing that is known keeps it from storing another replica.
+    pub(super) fn may_store(&self, bytes: u64, room: Room) -> bool {
         self.facts.is_destination() && self.has_files() && self.has_space(bytes, room)
+    }
+
+    /// Whether a move to this node may start.
+    pub(super) fn accepts(&self, bytes: u64, room: Room) -> bool {
+        !self.facts.is_unmeasured && self.may_store(bytes, room)
     }
 
     fn receive(&mut self, bytes: u64) {

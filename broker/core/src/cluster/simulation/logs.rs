@@ -111,15 +111,20 @@ fn choose_leader(
     // An election does not ask whether its winner can serve.
     log.leader = current.or_else(|| voters().find(may_lead));
     let Some(leader) = log.leader else { return };
-    let is_able = |node| {
-        !abdications.contains_key(&node)
-            && world.machines.are_connected(leader, node)
-            && log.lacking_on(node) == 0
-    };
+    let is_in_sync = |node| world.machines.are_connected(leader, node) && log.lacking_on(node) == 0;
+    let is_able = |node| !abdications.contains_key(&node) && is_in_sync(node);
     let preferred = partition.replicas[0].1;
     if let Some(reason) = abdications.get(&leader) {
         let turn = usize::try_from(partition.group).unwrap();
-        if let Some(successor) = reason.successor(&voters().collect::<Vec<_>>(), is_able, turn) {
+        let only_follows = |node| {
+            let is_resting = matches!(
+                abdications.get(&node),
+                Some(Abdication::Maintenance | Abdication::Removal)
+            );
+            is_resting && is_in_sync(node)
+        };
+        let voters: Vec<NodeId> = voters().collect();
+        if let Some(successor) = reason.successor(&voters, is_able, only_follows, turn) {
             log.leader = Some(successor);
             world.counters.count("leaderships given up");
         }

@@ -435,20 +435,22 @@ pub(super) fn can_leave_one_rack(world: &World, partition: &PartitionView) -> bo
 /// C3: finds a leader that cannot serve its partition, while a follower could.
 fn unable_leader(world: &World, partition: &PartitionView) -> Option<Concern> {
     let log = &world.logs[&partition.group];
-    let can_serve = |node: NodeId| {
+    let can_follow = |node: NodeId| {
         world.machines[node].can_store()
             && world.now < world.machines[node].confirmed_at + UNCONFIRMED_AFTER_S
-            && !world.is_in_maintenance(node)
-            && !world.is_leaving(node)
     };
+    let can_serve =
+        |node| can_follow(node) && !world.is_in_maintenance(node) && !world.is_leaving(node);
     let leader = log.leader.filter(|it| !can_serve(*it))?;
     let is_in_sync =
         |it: &NodeId| world.machines.are_connected(leader, *it) && log.lacking_on(*it) == 0;
-    let able = nodes_of(&partition.replicas).filter(is_in_sync).filter(|it| can_serve(*it)).count();
+    let followers =
+        || nodes_of(&partition.replicas).filter(is_in_sync).filter(|it| can_follow(*it));
     // Without the leader's disk, a successor needs a majority of the others.
     let needed =
         if world.machines[leader].can_store() { 1 } else { partition.replicas.len() / 2 + 1 };
-    (able >= needed).then_some(Concern::UnableLeader(partition.group, leader))
+    (followers().any(can_serve) && followers().count() >= needed)
+        .then_some(Concern::UnableLeader(partition.group, leader))
 }
 
 /// C1 and C6: the report asks the operator for what the cluster will not do, and only for that.

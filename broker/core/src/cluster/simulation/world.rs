@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use super::machines::{Machine, Machines};
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::metadata::{Metadata, MetadataMachine};
 use crate::cluster::placement::ClusterState;
+use crate::cluster::placement::caution::boot_time;
 use crate::cluster::placement::loads::Loads;
 use crate::cluster::{BalancePolicy, GroupId, NodeId, PartitionView, command};
 use crate::replica::StateMachine;
@@ -183,9 +185,18 @@ impl World {
         loads: &Arc<Loads>,
         is_fresh: bool,
     ) -> ClusterState {
+        let mut nodes = self.machines.statuses(node, is_fresh).facts(&self.metadata, self.now_ms());
+        for node in nodes.iter_mut().filter(|node| node.is_up()) {
+            let Range { start, end } = self.machines[node.id].downtime;
+            node.has_just_returned = end - start >= self.policy.replace_after.as_secs()
+                && self
+                    .now
+                    .checked_sub(end)
+                    .is_some_and(|it| it < boot_time(&self.policy).as_secs());
+        }
         ClusterState {
             metadata: Arc::clone(&self.metadata),
-            nodes: self.machines.statuses(node, is_fresh).facts(&self.metadata, self.now_ms()),
+            nodes,
             loads: Arc::clone(loads),
             now_ms: self.now_ms(),
             is_upgrading: self.is_upgrading,
@@ -197,6 +208,7 @@ impl World {
     /// Stands in for `Node::survey`.
     pub(super) fn survey(&self, surveyor: NodeId) -> ClusterState {
         let mut loads = Loads::default();
+        loads.is_complete = self.metadata.feature_level >= BALANCE_LEVEL;
         for node in self.members().filter(|node| self.machines.are_connected(surveyor, *node)) {
             let replicas = self.logs.iter().filter_map(|(group, log)| log.load_on(*group, node));
             loads.record(&self.metadata, node, &replicas.collect::<Vec<_>>());

@@ -219,7 +219,7 @@ impl Topics {
         assert!(self.moving().eq(moving.collect::<std::collections::BTreeSet<_>>()));
         let mut by_node: BTreeMap<NodeId, PartitionCounts> = BTreeMap::new();
         for partition in self.partitions() {
-            let nodes = partition.replicas.iter().map(|(_, node)| *node);
+            let nodes = partition.replica_nodes();
             nodes.for_each(|node| by_node.entry(node).or_default().replicas += 1);
             partition
                 .target_nodes()

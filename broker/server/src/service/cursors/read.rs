@@ -334,7 +334,7 @@ impl CursorService {
     /// Whether enough of a partition's replicas are alive to elect a leader.
     pub(super) fn has_majority(&self, topic: &TopicView, partition: u32) -> bool {
         topic.partitions.get(partition as usize).is_some_and(|placement| {
-            let nodes = placement.replicas.iter().map(|(_, node)| *node);
+            let nodes = placement.replica_nodes();
             let alive = nodes.filter(|node| self.node.was_alive_within(*node, SILENCE_MAX));
             2 * alive.count() > placement.replicas.len()
         })

@@ -246,7 +246,7 @@ impl PartitionService {
                 && let Some((.., placement)) = view.topics.locate(replica.group())
                 && !placement.target.is_empty()
             {
-                let holders = placement.replicas.iter().map(|(_, node)| *node);
+                let holders = placement.replica_nodes();
                 voters.extend(holders.filter(|node| announced.is_in_sync(placement, *node)));
             }
             let status = match purpose {

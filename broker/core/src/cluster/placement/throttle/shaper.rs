@@ -33,6 +33,8 @@ type FlowId = (GroupId, ReplicaId);
 pub(super) struct ShapingPlan {
     pub(super) flows: BTreeMap<FlowId, Vec<Limit>>,
     pub(super) rates: BTreeMap<Limit, u64>,
+    /// The size of the partition of each flow whose growth does not count against its limits.
+    pub(super) sizes: BTreeMap<FlowId, u64>,
 }
 
 /// Sits between the replica workers and the streams to other nodes.
@@ -46,6 +48,7 @@ pub(crate) struct Shaper {
 #[derive(Debug, Default)]
 struct ShaperState {
     flows: BTreeMap<FlowId, Vec<Limit>>,
+    sizes: BTreeMap<FlowId, u64>,
     /// Thousandths of bytes that may be sent. A message may overdraw a positive balance.
     balances: BTreeMap<Limit, i128>,
     refilled_at: Duration,
@@ -85,6 +88,7 @@ impl Shaper {
         let mut state = self.state.lock();
         state.flows = plan.flows;
         state.refill(&plan.rates, now);
+        state.credit_growth(plan.sizes);
         state.held_counts.clear();
         // Sending under the lock keeps later messages from overtaking these.
         for (node, message) in std::mem::take(&mut state.held) {
@@ -106,6 +110,20 @@ impl ShaperState {
             (*limit, balance.min(rate * millis(BURST_MAX)))
         });
         self.balances = refilled.collect();
+    }
+
+    /// Lets each replica that is being held back also receive what its partition has gained.
+    fn credit_growth(&mut self, sizes: BTreeMap<FlowId, u64>) {
+        for flow in self.held_counts.keys() {
+            let (Some(before), Some(now)) = (self.sizes.get(flow), sizes.get(flow)) else {
+                continue;
+            };
+            let growth = i128::from(now.saturating_sub(*before)) * 1_000;
+            for limit in self.flows.get(flow).into_iter().flatten() {
+                self.balances.entry(*limit).and_modify(|it| *it += growth);
+            }
+        }
+        self.sizes = sizes;
     }
 
     /// Returns the message if it may be sent now. Otherwise holds or drops it.
@@ -151,11 +169,21 @@ mod tests {
 
     /// Returns the indexes of the messages that are released under these rates.
     fn release(shaper: &Shaper, rates: &[(Limit, u64)], now_ms: u64) -> Vec<u64> {
+        release_at_size(shaper, rates, now_ms, 0)
+    }
+
+    fn release_at_size(
+        shaper: &Shaper,
+        rates: &[(Limit, u64)],
+        now_ms: u64,
+        size_bytes: u64,
+    ) -> Vec<u64> {
         let limits: Vec<Limit> = rates.iter().map(|(limit, _)| *limit).collect();
         let flows = (!limits.is_empty()).then_some(((1, THROTTLED), limits));
         let plan = ShapingPlan {
             flows: flows.into_iter().collect(),
             rates: rates.iter().copied().collect(),
+            sizes: [((1, THROTTLED), size_bytes)].into(),
         };
         let mut sent = Vec::new();
         shaper.release(plan, Duration::from_millis(now_ms), |_, message| {
@@ -174,6 +202,17 @@ mod tests {
         assert!(sent.eq(0..10), "5,000 bytes in five seconds");
         assert!(release(&shaper, &[], 5_000).into_iter().eq(10..20), "the throttle was lifted");
         assert!(offer(&shaper, THROTTLED, 20, 500));
+    }
+
+    #[test]
+    fn growth_of_the_partition_does_not_count_against_the_rate() {
+        let (shaper, rates) = (Shaper::default(), [(Limit::Sending, 1_000)]);
+        release_at_size(&shaper, &rates, 0, 0);
+        release_at_size(&shaper, &rates, 0, 1_000_000);
+        assert!((0..30).all(|index| !offer(&shaper, THROTTLED, index, 100)), "it was idle");
+        let grown =
+            |tick: u64| release_at_size(&shaper, &rates, tick * 100, 1_000_000 + tick * 200);
+        assert!((1..=5).flat_map(grown).eq(0..15), "500 bytes of backlog, and 1,000 new ones");
     }
 
     #[test]

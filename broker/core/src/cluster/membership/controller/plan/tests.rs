@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{NodeImage, ReassignPartitions};
+use highwater_proto::internal::{FinishReassignment, NodeImage, ReassignPartitions, ReplicaLoad};
 
 use super::*;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
+use crate::cluster::placement::moves::cause;
 use crate::cluster::planner::NodeFacts;
 use crate::cluster::{BalancePolicy, PartitionView, TopicView, command};
 
@@ -182,4 +183,62 @@ fn queued_replacement_is_dropped_if_one_of_its_nodes_returns() {
     assert_eq!(queue.moves.len(), 1);
     state.nodes[4].down_for = None;
     assert_eq!(queue.take_startable(&state), []);
+}
+
+#[test]
+fn unmeasured_node_gets_no_replica_and_holds_up_only_the_balancing() {
+    let mut state = cluster("-----", &[[1, 2, 3].as_slice(); 4]);
+    state.nodes[3].is_unmeasured = true;
+    assert_eq!(Occasion::Check.plan(&state).moves, []);
+    lose(&mut state, 3);
+    state.nodes[4].is_unmeasured = true;
+    let plan = Occasion::Repair.plan(&state);
+    assert!(plan.moves.is_empty() && plan.stuck.is_empty(), "{plan:?}");
+    state.nodes[4].is_unmeasured = false;
+    assert_eq!(repair(&mut state), [[1, 2, 5]; 4]);
+}
+
+#[test]
+fn partition_of_unknown_size_does_not_move() {
+    let mut state = cluster("---", &[[1].as_slice(); 6]);
+    let (metadata, loads) = (&state.metadata, Arc::make_mut(&mut state.loads));
+    loads.record(metadata, 1, &[ReplicaLoad { group_id: 2, size_bytes: 1, events_per_s: 0 }]);
+    loads.is_complete = true;
+    let groups = |plan: Plan| plan.moves.iter().map(|it| it.group).collect::<Vec<_>>();
+    assert_eq!(groups(Occasion::Check.plan(&state)), [2]);
+    remove(&mut state, 1);
+    assert_eq!(groups(Occasion::Repair.plan(&state)), [2]);
+}
+
+#[test]
+fn first_node_back_from_a_rack_outage_does_not_cause_the_replacement_of_the_others() {
+    let mut state = cluster("aabbcc", &[&[1, 3, 5]]);
+    lose(&mut state, 5);
+    state.nodes[5].has_just_returned = true;
+    assert!(repair(&mut state).is_empty());
+    state.nodes[5].has_just_returned = false;
+    assert_eq!(repair(&mut state), [[1, 3, 6]]);
+}
+
+#[test]
+fn users_move_pins_its_partition_unless_it_is_cancelled() {
+    let cases = [
+        (None, true),
+        (Some(MoveReason::Replacement), true),
+        (Some(MoveReason::Cancellation), false),
+    ];
+    for (then, is_pinned) in cases {
+        let mut state = cluster("-----", &[&[1, 2, 3]]);
+        let mut reassignments = 0;
+        for (reason, node) in [MoveReason::Assignment].into_iter().chain(then).zip([4, 3]) {
+            let partition = state.metadata.topics.partition(1).unwrap();
+            let planned = Move::new(&state, partition, vec![1, 2, node], cause(reason));
+            let reassign = command(Command::ReassignPartition(planned.to_command()));
+            assert_eq!(Arc::make_mut(&mut state.metadata).apply_checked(1, &reassign).reason, "");
+            reassignments += 1;
+        }
+        let finish = Command::FinishReassignment(FinishReassignment { group_id: 1, reassignments });
+        Arc::make_mut(&mut state.metadata).apply_checked(1, &command(finish));
+        assert_eq!(state.metadata.balance.is_pinned(1), is_pinned, "{then:?}");
+    }
 }

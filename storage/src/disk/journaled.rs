@@ -10,7 +10,8 @@
 //! - A file's directory entry is durable before its bytes are journaled. Files that are synced
 //!   together with their directory bypass the journal.
 //! - Synced bytes never change, so replay is idempotent.
-//! - A path in the journal is neither reused nor renamed until the journal is checkpointed.
+//! - A path in the journal, or a directory above it, is neither reused nor renamed until the journal
+//!   is checkpointed.
 //! - After any failed sync, no half is reused. The kernel reports a write error once and then marks
 //!   the page clean, so the journal may hold the only copy. The next startup replays it.
 
@@ -292,6 +293,10 @@ impl JournaledDisk {
 
 impl Disk for JournaledDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        // After a crash, the files of a removed directory would count as missing from the new one.
+        if self.is_path_journaled(dir) && !self.inner.try_exists(dir)? {
+            self.checkpoint_all()?;
+        }
         self.inner.create_dir_all(dir)
     }
 

@@ -617,6 +617,21 @@ fn directory_name_is_reserved_while_a_file_below_it_is_journaled() {
 }
 
 #[test]
+fn new_directory_inherits_no_appends_from_a_removed_one() {
+    let (mut world, dir) = (journaled(0), Path::new(ROOT).join("group"));
+    world.write(0, 50);
+    world.write(1, 50);
+    assert!(world.sync(&[0, 1]));
+    world.disk.create_dir_all(&dir).unwrap();
+    assert!(world.disk.is_path_journaled(&dir), "an existing directory needs no checkpoint");
+    world.disk.remove_dir_all(&dir).unwrap();
+    let skipped = || JournaledDisk::replay(&world.sim, Path::new(ROOT)).unwrap().skipped.len();
+    assert_eq!(skipped(), 2);
+    world.disk.create_dir_all(&dir).unwrap();
+    assert_eq!(skipped(), 0);
+}
+
+#[test]
 fn record_with_combined_checksums_round_trips() {
     let sim = SimDisk::new(1);
     let path = Path::new("journal");

@@ -37,7 +37,8 @@ await_balance() {
     local rack
     # Unlike `wait_healthy`, this outlasts a problem that needs an operator.
     eventually 'the cluster is healthy' try_admin cluster health
-    eventually 'the cluster is balanced' reports '.mode == "on" and .balanced' cluster balance
+    eventually 'the cluster is balanced' reports \
+        '.mode == "on" and .moving + .planned == 0 and all(.obstacles[]; contains("within the last hour"))' cluster balance
     for rack in "${racks[@]}"; do
         eventually "rack $rack can be stopped" try_admin cluster health --without-rack "$rack"
     done

@@ -123,7 +123,23 @@ pub(crate) async fn drain(
     let waited = wait_for_handover(session, &admin, &mut view).await;
     let failure = waited.map_err(|failure| failure.and_hint(&stays_drained))?;
     output::show(session.format(out), &view, describe)?;
+    if view.leads == Some(0) {
+        warn_if_needed(session, &admin, node).await;
+    }
     failure.map_or(Ok(()), |exit| Err(Failure::new(exit, "").hint(stays_drained)))
+}
+
+/// A node that leads nothing may still be needed for a majority.
+async fn warn_if_needed(session: &Session, admin: &Admin, node: u64) {
+    let check = session.with_timeout("checking health", admin.check_health(Some(node))).await;
+    let why = match &check {
+        Ok(check) if check.is_safe => return,
+        Ok(check) => check.problems.first().map_or("", |problem| &problem.text),
+        Err(_) => "the check failed",
+    };
+    output::notice(&format!(
+        "warning: do not stop node {node} before 'cluster health --without {node} --wait' succeeds: {why}"
+    ));
 }
 
 async fn connect(session: &Session) -> Result<Admin, Failure> {

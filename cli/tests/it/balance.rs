@@ -138,6 +138,17 @@ fn drain_waits_for_the_handover_and_names_what_remains() {
 }
 
 #[test]
+fn drain_warns_if_the_node_is_needed_for_a_majority() {
+    let racks = Racks::start();
+    racks.run("topic create pair -r 2", 0);
+    racks.run("cluster health --wait", 0);
+    let holder = racks.json("topic describe pair")["partitions"][0]["replicas"][0].to_string();
+    let drained = racks.cli(&["cluster", "drain", &holder]);
+    let warning = stderr(&drained);
+    assert!(drained.status.success() && warning.contains("do not stop node"), "{warning}");
+}
+
+#[test]
 fn outage_shows_in_the_rack_check_and_holds_up_a_move_until_it_is_cancelled() {
     let racks = Racks::start();
     racks.run("cluster balance off", 0);

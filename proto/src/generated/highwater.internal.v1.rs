@@ -372,6 +372,9 @@ pub struct NodeStatus {
     /// Whether a sync has not returned for a long time.
     #[prost(bool, tag = "7")]
     pub is_disk_stalled: bool,
+    /// Its `cluster.move_bytes_per_second`; 0 for no limit.
+    #[prost(uint64, tag = "8")]
+    pub move_bytes_per_s: u64,
 }
 /// A node from which nothing arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

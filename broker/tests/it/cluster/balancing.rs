@@ -138,7 +138,9 @@ async fn report_with_obstacle(nodes: &Nodes, text: &str) -> GetBalanceResponse {
 
 /// Waits until nothing is moving or planned, and nothing keeps the cluster from planning.
 async fn settle(nodes: &Nodes) {
-    let is_settled = |it: &GetBalanceResponse| it.totals.is_empty() && it.obstacles.is_empty();
+    let is_settled = |it: &GetBalanceResponse| {
+        it.totals.is_empty() && it.obstacles.iter().all(|it| it.contains("within the last hour"))
+    };
     report_with(nodes, "a balanced cluster", is_settled).await;
 }
 
@@ -315,8 +317,10 @@ const LARGE_PARTITION_BYTES: usize = 3_000_000;
 
 /// Starts three nodes with two partitions of "orders" that take half an hour to move.
 async fn start_throttled() -> Nodes {
-    let mut nodes = prepare(|config| config.cluster_move_bytes_per_second = 1_000);
+    let mut nodes = prepare(|_| {});
     nodes.run_all().await;
+    // Only the nodes that join have the limit, so the senders must learn it from them.
+    nodes.config(0).cluster_move_bytes_per_second = 1_000;
     nodes.clients(0).create_topic("orders", 2).await;
     let value = "x".repeat(LARGE_PARTITION_BYTES / 6);
     for partition in [0, 1].repeat(6) {

@@ -17,7 +17,7 @@ use crate::shared_map::SharedMap;
 /// The feature level from which this state is stored.
 pub(crate) const BALANCE_LEVEL: u32 = 8;
 /// For this long, balancing does not return a replica to a node that it has moved it off.
-const DEPARTURE_MS: i64 = 3_600_000;
+pub(crate) const DEPARTURE_MS: i64 = 3_600_000;
 
 /// Whether a move only evens out a cluster that has all its replicas.
 pub(crate) fn is_for_balance(reason: MoveReason) -> bool {

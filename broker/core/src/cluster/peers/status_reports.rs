@@ -8,6 +8,7 @@ use highwater_proto::internal::{NodeStatus, PeerBatch, SilentPeer};
 
 use super::statuses::NodeStatuses;
 use crate::cluster::NodeId;
+use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::node::Node;
 use crate::open_files;
 
@@ -44,6 +45,17 @@ impl Node {
         self.is_alive(node) && !is_full && !self.is_disk_stalled(node)
     }
 
+    /// Returns a node's limit on moves, of which 0 means none. An older node gets this node's.
+    pub(crate) fn move_bytes_per_s(&self, node: NodeId) -> u64 {
+        let reported = self.inner.statuses.received.lock().get(&node).map(|it| it.move_bytes_per_s);
+        match reported {
+            Some(rate) => rate,
+            // The lowest limit, until its first status arrives.
+            None if node != self.id() && self.feature_level_of(node) >= BALANCE_LEVEL => 1,
+            None => self.inner.balance_policy.move_bytes_per_s,
+        }
+    }
+
     /// Returns the time since a node was last silent for long enough to be replaced.
     pub(crate) fn time_since_overdue(&self, node: NodeId) -> Option<Duration> {
         let at = self.inner.statuses.overdue_at.lock().get(&node).copied()?;
@@ -69,6 +81,7 @@ impl Node {
             silent: silent.collect(),
             relayed_node_ids: self.inner.deps.streams.relayed_peers(),
             is_disk_stalled: self.is_disk_stalled(self.id()),
+            move_bytes_per_s: self.inner.balance_policy.move_bytes_per_s,
             ..measured
         }
     }

@@ -212,6 +212,7 @@ impl NodeStatuses {
                 is_unmeasured: status.is_none() && metadata.feature_level >= BALANCE_LEVEL,
                 has_just_returned: false,
                 disk,
+                move_bytes_per_s: status.map(|it| it.move_bytes_per_s),
                 replicas_max: status.and_then(|it| usize::try_from(it.replicas_max).ok()),
             }
         });

@@ -10,8 +10,10 @@ use highwater_proto::v1::{self, MoveReason};
 
 use super::caution::{Pause, Wait, WideOutage};
 use super::moves::{Balancer, Plan, Stuck};
+use super::throttle::lowest_kafka_rate;
 use super::{ClusterState, arriving};
-use crate::cluster::metadata::balance::{BALANCE_LEVEL, is_automatic};
+use crate::cluster::membership::majority::format_list;
+use crate::cluster::metadata::balance::{BALANCE_LEVEL, DEPARTURE_MS, is_automatic};
 use crate::cluster::{NodeId, PartitionView};
 use crate::time::rounded;
 
@@ -147,16 +149,23 @@ impl ClusterState {
             tally.total(reason).planned += 1;
             planned.added.iter().for_each(|node| tally.copy(reason, from, *node, planned.bytes));
         }
-        let busiest =
-            tally.receiving.values().chain(tally.sending.values()).max().copied().unwrap_or(0);
+        let time_ms = |(node, bytes): (&NodeId, &u64)| {
+            let rate = self.node(*node).and_then(|it| it.move_bytes_per_s);
+            bytes.saturating_mul(1_000).checked_div(rate.unwrap_or(self.policy.move_bytes_per_s))
+        };
+        let longest_ms = tally.receiving.iter().chain(&tally.sending).filter_map(time_ms).max();
         response.is_on = self.metadata.balance.is_on;
         response.bytes_left = tally.receiving.values().sum();
-        response.time_left_ms =
-            busiest.saturating_mul(1_000).checked_div(self.policy.move_bytes_per_s);
+        response.time_left_ms = longest_ms.or((self.policy.move_bytes_per_s > 0).then_some(0));
         response.totals = tally.by_reason.into_values().collect();
 
         let mut obstacles = self.repair_obstacles(&plan);
         obstacles.extend(self.mode_obstacle(&plan));
+        obstacles.extend(self.throttle_obstacle());
+        if is_whole && response.totals.is_empty() {
+            obstacles.extend(self.departure_obstacle());
+        }
+        obstacles.extend(self.rack_name_obstacles());
         obstacles.extend(self.rack_obstacles(&plan));
         obstacles.extend(self.disk_obstacles(&plan));
         BalanceReport { response, obstacles }
@@ -235,6 +244,7 @@ impl ClusterState {
                 Some(why) => format!(
                     "would replace nodes that stay down; the plan is incomplete, because {why}"
                 ),
+                None if replicas + leaders == 0 => "would replace nodes that stay down".to_owned(),
                 None => format!(
                     "would move {} and {}, and replace nodes that stay down",
                     count(replicas, "replica"),
@@ -279,6 +289,57 @@ impl ClusterState {
             }
         };
         Some(Obstacle::new(urgency, format!("balancing waits until {why}")))
+    }
+
+    /// A throttle that Kafka's tool has set stays until somebody removes it.
+    fn throttle_obstacle(&self) -> Option<Obstacle> {
+        let copying = self.moving().filter(|it| arriving(it).next().is_some());
+        let rates: Vec<u64> =
+            copying.filter_map(|it| lowest_kafka_rate(&self.metadata, it)).collect();
+        let text = format!(
+            "Kafka's replication throttle limits {}, to as little as {} bytes a second: if it was \
+             forgotten, delete the topics' settings {{leader,follower}}.replication.throttled.replicas",
+            count(rates.len(), "move"),
+            rates.iter().min()?
+        );
+        Some(Obstacle::new(Urgency::Notice, text))
+    }
+
+    /// Tells a balanced cluster from one whose replicas may not return yet.
+    fn departure_obstacle(&self) -> Option<Obstacle> {
+        self.metadata.balance.departures(self.now_ms).next()?;
+        let later = Self { now_ms: self.now_ms + DEPARTURE_MS, ..self.clone() };
+        let moves = later.plan(&BTreeSet::new(), Some(Balancer::Controller)).moves.len();
+        let text = format!(
+            "balancing holds back {}, because replicas would return to nodes that they left within \
+             the last hour; 'broker-cli cluster rebalance --execute' does not wait",
+            count(moves, "move")
+        );
+        (moves > 0).then(|| Obstacle::new(Urgency::Detail, text))
+    }
+
+    /// A missing or mistyped `node.rack` counts as one more rack, so it hides that two replicas
+    /// would fail together.
+    fn rack_name_obstacles(&self) -> Vec<Obstacle> {
+        let (unnamed, named): (Vec<_>, Vec<_>) = self.active().partition(|it| it.rack.is_empty());
+        let mut texts = Vec::new();
+        if !unnamed.is_empty() && !named.is_empty() {
+            let nodes: Vec<NodeId> = unnamed.iter().map(|node| node.id).collect();
+            texts.push(format!(
+                "node {} has no rack, although other nodes do, and counts as a rack of its own: set node.rack",
+                format_list(&nodes)
+            ));
+        }
+        let mut spellings: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for node in named {
+            let letters = node.rack.to_lowercase().replace(|it: char| !it.is_alphanumeric(), "");
+            spellings.entry(letters).or_default().insert(format!("'{}'", node.rack.escape_debug()));
+        }
+        texts.extend(spellings.into_values().filter(|it| it.len() > 1).map(|names| {
+            let names = Vec::from_iter(names).join(" and ");
+            format!("{names} count as different racks: if they are one, correct node.rack")
+        }));
+        texts.into_iter().map(|text| Obstacle::new(Urgency::Notice, text)).collect()
     }
 
     /// Whether one rack has a majority of three or more nodes.

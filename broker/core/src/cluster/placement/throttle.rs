@@ -18,10 +18,11 @@ use self::rates::Side;
 pub use self::rates::{RATE_KEYS, ReplicationRates};
 pub(crate) use self::shaper::Shaper;
 use self::shaper::{Limit, ShapingPlan};
+use super::arriving;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
-use crate::cluster::{GroupId, NodeId};
+use crate::cluster::{GroupId, NodeId, PartitionView};
 use crate::error::BrokerError;
 
 /// The feature level from which rates are stored.
@@ -149,9 +150,16 @@ impl Node {
 
     /// Returns the bytes per second that apply to a partition's replica on `node`, if it is throttled.
     fn rate(&self, metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {
-        let default = Some(self.inner.balance_policy.move_bytes_per_s).filter(|rate| *rate > 0);
+        let default = Some(self.move_bytes_per_s(node)).filter(|rate| *rate > 0);
         kafka_rate(metadata, side, group, node).or(default)
     }
+}
+
+/// Returns the lowest of Kafka's rates that apply to a partition's move.
+pub(super) fn lowest_kafka_rate(metadata: &Metadata, partition: &PartitionView) -> Option<u64> {
+    let senders = partition.replica_nodes().map(|node| (Side::Leader, node));
+    let ends = senders.chain(arriving(partition).map(|node| (Side::Follower, node)));
+    ends.filter_map(|(side, node)| kafka_rate(metadata, side, partition.group, node)).min()
 }
 
 fn kafka_rate(metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {

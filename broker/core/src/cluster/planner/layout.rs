@@ -42,6 +42,8 @@ pub(crate) struct NodeFacts {
     pub(crate) disk: Option<Disk>,
     /// The most replicas that its limit on open files allows.
     pub(crate) replicas_max: Option<usize>,
+    /// Its limit on moves; 0 for none.
+    pub(crate) move_bytes_per_s: Option<u64>,
 }
 
 impl NodeFacts {

@@ -225,6 +225,7 @@ impl Machines {
             replicas_max: machine.replicas_max as u64,
             is_disk_full: machine.is_full(),
             is_disk_stalled: machine.is_stalled,
+            ..NodeStatus::default()
         }
     }
 

@@ -323,7 +323,7 @@ fn check_destinations(world: &World, Change { old, new, added, .. }: &Change<'_>
             expected_use(world, node, group, |_| true) <= 1.0,
             "C4: node {node} lacks the space for #{group}"
         );
-        let has_files = world.partitions_on(node).count() <= machine.replicas_max;
+        let has_files = world.open_replicas(node) <= machine.replicas_max;
         assert!(has_files, "C4: node {node} lacks the files for #{group}");
     }
 }

@@ -274,13 +274,18 @@ impl World {
         self.metadata.topics.partitions().filter(is_on)
     }
 
+    /// Counts the replicas that a node keeps open, including those of abandoned targets.
+    pub(super) fn open_replicas(&self, node: NodeId) -> usize {
+        self.metadata.topics.partitions().filter(|it| it.assigned_to(node).is_some()).count()
+    }
+
     /// Whether a node could take a replica even after all moves to it, with room to spare.
     pub(super) fn has_ample_room(&self, node: NodeId, bytes: u64) -> bool {
         let machine = &self.machines[node];
         let lacking = self.partitions_on(node).map(|it| self.logs[&it.group].lacking_on(node));
         self.is_healthy(node)
             && machine.use_with(lacking.sum::<u64>() + bytes) < 0.7
-            && self.partitions_on(node).count() < machine.replicas_max
+            && self.open_replicas(node) < machine.replicas_max
     }
 
     /// Describes the state, and the end of the trace.
@@ -307,7 +312,7 @@ impl World {
                 rack.unwrap_or('-'),
                 machines[node].use_with(0) * 100.0,
                 capacity_bytes / GIB,
-                self.partitions_on(node).count(),
+                self.open_replicas(node),
                 conditions.iter().filter(|it| it.0).map(|it| it.1).collect::<String>(),
             );
         }

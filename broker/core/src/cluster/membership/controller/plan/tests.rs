@@ -220,25 +220,57 @@ fn first_node_back_from_a_rack_outage_does_not_cause_the_replacement_of_the_othe
     assert_eq!(repair(&mut state), [[1, 3, 6]]);
 }
 
+/// Gives a partition one target after the other, and finishes the move to the last.
+fn reassign(state: &mut ClusterState, group: u64, targets: &[(MoveReason, &[NodeId])]) {
+    let apply = |state: &mut ClusterState, change| {
+        assert_eq!(
+            Arc::make_mut(&mut state.metadata).apply_checked(1, &command(change)).reason,
+            ""
+        );
+    };
+    for (reason, nodes) in targets {
+        let partition = state.metadata.topics.partition(group).unwrap();
+        let planned = Move::new(state, partition, nodes.to_vec(), cause(*reason));
+        apply(state, Command::ReassignPartition(planned.to_command()));
+    }
+    let reassignments = state.metadata.topics.partition(group).unwrap().reassignments;
+    apply(
+        state,
+        Command::FinishReassignment(FinishReassignment { group_id: group, reassignments }),
+    );
+}
+
 #[test]
 fn users_move_pins_its_partition_unless_it_is_cancelled() {
-    let cases = [
-        (None, true),
-        (Some(MoveReason::Replacement), true),
-        (Some(MoveReason::Cancellation), false),
-    ];
-    for (then, is_pinned) in cases {
+    let is_pinned_after = |then: Option<(MoveReason, &[NodeId])>| {
         let mut state = cluster("-----", &[&[1, 2, 3]]);
-        let mut reassignments = 0;
-        for (reason, node) in [MoveReason::Assignment].into_iter().chain(then).zip([4, 3]) {
-            let partition = state.metadata.topics.partition(1).unwrap();
-            let planned = Move::new(&state, partition, vec![1, 2, node], cause(reason));
-            let reassign = command(Command::ReassignPartition(planned.to_command()));
-            assert_eq!(Arc::make_mut(&mut state.metadata).apply_checked(1, &reassign).reason, "");
-            reassignments += 1;
-        }
-        let finish = Command::FinishReassignment(FinishReassignment { group_id: 1, reassignments });
-        Arc::make_mut(&mut state.metadata).apply_checked(1, &command(finish));
-        assert_eq!(state.metadata.balance.is_pinned(1), is_pinned, "{then:?}");
-    }
+        let first = (MoveReason::Assignment, [1, 2, 4].as_slice());
+        reassign(&mut state, 1, &Vec::from_iter([first].into_iter().chain(then)));
+        state.metadata.balance.is_pinned(1)
+    };
+    assert!(is_pinned_after(None));
+    assert!(is_pinned_after(Some((MoveReason::Replacement, &[5, 2, 4]))));
+    assert!(!is_pinned_after(Some((MoveReason::Cancellation, &[1, 2, 3]))));
+}
+
+fn obstacles(state: &ClusterState) -> Vec<String> {
+    state.report().obstacles.iter().map(|it| it.describe(str::to_owned)).collect()
+}
+
+#[test]
+fn missing_and_misspelled_racks_are_reported() {
+    assert_eq!(obstacles(&cluster("abc", &[])), [""; 0]);
+    assert_eq!(obstacles(&cluster("---", &[])), [""; 0]);
+    let found = obstacles(&cluster("abcC-", &[]));
+    assert!(found[0].starts_with("node 5 has no rack"), "{found:?}");
+    assert!(found[1].starts_with("'C' and 'c' count as different racks"), "{found:?}");
+}
+
+#[test]
+fn cluster_is_not_reported_as_balanced_while_its_replicas_may_not_return() {
+    let mut state = cluster("--", &[&[1], &[2]]);
+    reassign(&mut state, 2, &[(MoveReason::Assignment, &[2])]);
+    assert_eq!(obstacles(&state), [""; 0]);
+    reassign(&mut state, 1, &[(MoveReason::DiskUse, &[2])]);
+    assert!(obstacles(&state)[0].starts_with("balancing holds back 1 move,"));
 }

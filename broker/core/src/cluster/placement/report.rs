@@ -10,9 +10,8 @@ use highwater_proto::v1::{self, MoveReason};
 
 use super::caution::{Pause, Wait, WideOutage};
 use super::moves::{Balancer, Plan, Stuck};
-use super::throttle::lowest_kafka_rate;
+use super::throttle::kafka::lowest_kafka_rate;
 use super::{ClusterState, arriving};
-use crate::cluster::membership::majority::format_list;
 use crate::cluster::metadata::balance::{BALANCE_LEVEL, DEPARTURE_MS, is_automatic};
 use crate::cluster::{NodeId, PartitionView};
 use crate::time::rounded;
@@ -324,10 +323,10 @@ impl ClusterState {
         let (unnamed, named): (Vec<_>, Vec<_>) = self.active().partition(|it| it.rack.is_empty());
         let mut texts = Vec::new();
         if !unnamed.is_empty() && !named.is_empty() {
-            let nodes: Vec<NodeId> = unnamed.iter().map(|node| node.id).collect();
+            let nodes: Vec<String> = unnamed.iter().map(|node| node.id.to_string()).collect();
             texts.push(format!(
                 "node {} has no rack, although other nodes do, and counts as a rack of its own: set node.rack",
-                format_list(&nodes)
+                nodes.join(", ")
             ));
         }
         let mut spellings: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();

@@ -5,6 +5,7 @@
 //! that do not vote yet are throttled, so a throttle never delays a commit. Our own limit applies
 //! only to the backlog, because a partition that grows faster could otherwise never move.
 
+pub(super) mod kafka;
 mod rates;
 mod shaper;
 
@@ -14,15 +15,15 @@ use std::time::Duration;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{PeerBatch, SetReplicationRates};
 
+use self::kafka::kafka_rate;
 use self::rates::Side;
 pub use self::rates::{RATE_KEYS, ReplicationRates};
 pub(crate) use self::shaper::Shaper;
 use self::shaper::{Limit, ShapingPlan};
-use super::arriving;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
-use crate::cluster::{GroupId, NodeId, PartitionView};
+use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
 
 /// The feature level from which rates are stored.
@@ -152,40 +153,5 @@ impl Node {
     fn rate(&self, metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {
         let default = Some(self.move_bytes_per_s(node)).filter(|rate| *rate > 0);
         kafka_rate(metadata, side, group, node).or(default)
-    }
-}
-
-/// Returns the lowest of Kafka's rates that apply to a partition's move.
-pub(super) fn lowest_kafka_rate(metadata: &Metadata, partition: &PartitionView) -> Option<u64> {
-    let senders = partition.replica_nodes().map(|node| (Side::Leader, node));
-    let ends = senders.chain(arriving(partition).map(|node| (Side::Follower, node)));
-    ends.filter_map(|(side, node)| kafka_rate(metadata, side, partition.group, node)).min()
-}
-
-fn kafka_rate(metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {
-    let (topic, number, _) = metadata.topics.locate(group)?;
-    let rate = metadata.replication_rates.effective(node, side.rate_key())?;
-    is_listed(topic.config.get(side.replicas_key())?, number, node).then_some(rate)
-}
-
-/// Whether a list of `PARTITION:NODE` pairs, or `*`, includes a replica.
-fn is_listed(list: &str, partition: u32, node: NodeId) -> bool {
-    let parse = |item: &str| {
-        let (partition, node) = item.split_once(':')?;
-        Some((partition.parse().ok()?, node.parse().ok()?))
-    };
-    list.split(',').map(str::trim).any(|item| item == "*" || parse(item) == Some((partition, node)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn list_names_replicas_by_partition_and_node() {
-        assert!(is_listed("*", 4, 2) && is_listed("0:1, 4:2", 4, 2));
-        for list in ["", "2:4", "4:21", "14:2", "4"] {
-            assert!(!is_listed(list, 4, 2), "{list}");
-        }
     }
 }

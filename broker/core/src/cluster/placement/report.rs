@@ -290,7 +290,7 @@ impl ClusterState {
         Some(Obstacle::new(urgency, format!("balancing waits until {why}")))
     }
 
-    /// A throttle that Kafka's tool has set stays until somebody removes it.
+    /// A throttle that Kafka's tool has set stays until an operator removes it.
     fn throttle_obstacle(&self) -> Option<Obstacle> {
         let copying = self.moving().filter(|it| arriving(it).next().is_some());
         let rates: Vec<u64> =

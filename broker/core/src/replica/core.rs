@@ -191,7 +191,8 @@ pub(crate) struct PersistRequest {
 pub struct Quarantine {
     /// A human-readable reason.
     pub why: String,
-    /// The data on disk is corrupt, and may be repairable from other replicas.
+    /// A repair may return the replica to service: its data is corrupt, or a write lacked space or
+    /// file descriptors.
     pub is_damage: bool,
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use highwater_client::Client;
+use highwater_client::{Client, NewTopic, Start};
 use highwater_proto::v1;
 use highwater_storage::{Disk, RealDisk};
 use highwater_testing::free_address;
@@ -401,4 +401,34 @@ async fn leadership_leaves_a_full_disk_and_returns_with_the_space() {
     until("the preferred leader", || first_node_leads(1)).await;
     assert!(!reports_full_disk(&nodes[0]).await);
     nodes.iter_mut().for_each(Process::kill);
+}
+
+/// Having no reserve is like losing the released one to another program.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs permission to mount a tmpfs"]
+async fn replica_quarantined_on_a_full_disk_returns_with_the_space() {
+    let disk = SmallDisk::mount("64m").expect("cannot mount a tmpfs");
+    let flags = ["--set=storage.reserve_bytes=0", "--set=cluster.leader_balance_ms=0"];
+    let mut cluster = Processes::prepare(&flags, |_| Vec::new());
+    std::os::unix::fs::symlink(disk.path(), &cluster.nodes[0].data_dir).unwrap();
+    cluster.run_all().await;
+    let client = cluster.client().await;
+    let topic = NewTopic::new(TOPIC).partitions(1).config("segment.bytes", "1048576");
+    client.admin().create_topic(topic).await.unwrap();
+    cluster.make_leader(&client, TOPIC, 1).await;
+    healthy(&client).await;
+
+    // The follower falls behind the leader's log start, and has no space for the snapshot.
+    let ballast = disk.fill(0);
+    publish_large(&client, TOPIC, 24).await;
+    client.admin().trim(TOPIC, 0, Start::Offset(20)).await.unwrap();
+    let is_quarantined = || async { cluster.nodes[0].log_output().contains("replica quarantined") };
+    until("the quarantine", is_quarantined).await;
+    let expected = read_all(&client, TOPIC).await;
+    assert_eq!(expected[0].len(), 4);
+
+    std::fs::remove_file(ballast).unwrap();
+    healthy(&client).await;
+    cluster.make_leader(&client, TOPIC, 0).await;
+    assert_eq!(read_all(&client, TOPIC).await, expected);
 }

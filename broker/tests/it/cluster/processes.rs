@@ -225,6 +225,13 @@ impl Processes {
         extra_flags: &[&str],
         node_flags: impl Fn(usize) -> Vec<String>,
     ) -> Self {
+        let mut processes = Self::prepare(extra_flags, node_flags);
+        processes.run_all().await;
+        processes
+    }
+
+    /// Configures three nodes without starting them.
+    pub(crate) fn prepare(extra_flags: &[&str], node_flags: impl Fn(usize) -> Vec<String>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
         let mut flags = vec![format!("--seeds={}", seeds.join(","))];
@@ -234,9 +241,7 @@ impl Processes {
             Process::prepare(dir.path().join(format!("node-{}", index + 1)), seed, &flags)
         };
         let nodes = seeds.iter().enumerate().map(node).collect();
-        let mut processes = Self { nodes, dir, flags };
-        processes.run_all().await;
-        processes
+        Self { nodes, dir, flags }
     }
 
     /// Starts another node, which joins through the seeds and gets the next id.

@@ -30,6 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const REPAIRS_MAX: usize = 2;
 /// Backoff after no other replica could supply the missing entries.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// Maximum number of backoffs before a repair starts on a full disk.
+const FULL_DISK_BACKOFFS_MAX: u32 = 30;
 /// Maximum interval between attempts to open a replica after an I/O error.
 const REOPEN_BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// Maximum payload of one `FetchEntries` response. A larger entry is sent alone.
@@ -161,6 +163,17 @@ impl Node {
         tokio::time::sleep(RETRY_BACKOFF).await;
     }
 
+    /// Delays a repair on a full disk, where the replica would fail again after a scan of its whole
+    /// log. The delay is bounded, because only a replica in service can free its own space.
+    async fn wait_for_space(&self, group: GroupId) {
+        for _ in 0..FULL_DISK_BACKOFFS_MAX {
+            if !self.is_disk_full() || !self.inner.replicas.is_out_of_service(group) {
+                return;
+            }
+            self.back_off(group, "the disk is full").await;
+        }
+    }
+
     /// Returns the local replicas that are out of service.
     pub fn quarantined_replicas(&self) -> Vec<(GroupId, QuarantinedReplica)> {
         let node = self.id();
@@ -173,6 +186,7 @@ impl Node {
             let out = OutOfService { quarantine, is_transient: false, repair: String::new() };
             self.inner.replicas.mark_out_of_service(group, out);
             self.engine().take_out_of_service(group).await;
+            self.wait_for_space(group).await;
         }
         let Ok(_slot) = slots.acquire().await else { return Ok(()) };
         if !self.inner.replicas.is_out_of_service(group) {
@@ -208,12 +222,7 @@ impl Node {
         }
         self.inner.replicas.clear_out_of_service(group);
         self.inner.deps.metrics.repaired(true, entries);
-        tracing::info!(
-            group,
-            segments,
-            entries,
-            "repaired a damaged replica and returned it to service"
-        );
+        tracing::info!(group, segments, entries, "repaired a replica and returned it to service");
         Ok(())
     }
 

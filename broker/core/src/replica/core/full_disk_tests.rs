@@ -333,18 +333,42 @@ fn diverged_replica_without_a_reserve_is_quarantined() {
     assert!(group.core(1).quarantined().is_some());
 }
 
-#[test]
-fn a_snapshot_is_installed_on_a_full_disk() {
-    let mut group = Group::new(3, RESERVE_BYTES);
+/// Makes the leader send a snapshot to replica 3, whose disk has `free_bytes` left.
+fn send_snapshot(reserve_bytes: u64, free_bytes: u64) -> Group {
+    let mut group = Group::new(3, reserve_bytes);
     group.publish(1, 2, 20 << 10);
     group.cut = [3].into();
     group.publish(1, 12, 20 << 10);
     let trim = Proposal { token: 1_000, body: ProposalBody::AdvanceLogStart(12) };
     group.call(1, |core, effects| core.propose(vec![trim], 1, effects));
     assert_eq!(group.outcome(1_000), "ok");
-    group.fill_disk(3, 0);
+    group.fill_disk(3, free_bytes);
     group.cut.clear();
     group.ticks(60);
+    group
+}
+
+#[test]
+fn replica_that_runs_out_of_space_in_a_snapshot_catches_up_when_reopened() {
+    let mut failures = 0;
+    for free_bytes in (0..16).map(|exponent| 1 << exponent) {
+        let mut group = send_snapshot(0, free_bytes);
+        if let Some(quarantine) = &group.core(3).quarantined {
+            assert!(quarantine.is_damage, "no repair would reopen it: {quarantine:?}");
+            failures += 1;
+        }
+        group.free_disk(3);
+        group.restart(3);
+        group.ticks(60);
+        group.assert_in_service();
+        assert_eq!(group.core(3).view().high_watermark, 14, "{free_bytes} bytes were free");
+    }
+    assert!(failures > 0);
+}
+
+#[test]
+fn a_snapshot_is_installed_on_a_full_disk() {
+    let mut group = send_snapshot(RESERVE_BYTES, 0);
     group.assert_in_service();
     group.free_disk(3);
     group.ticks(60);

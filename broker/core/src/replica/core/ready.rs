@@ -46,6 +46,11 @@ pub(super) enum AppendKind {
     ReplicatedBatches,
 }
 
+/// Whether a write failed for lack of a resource that may become available again.
+fn is_shortage(error: &StorageError) -> bool {
+    error.is_disk_full() || error.is_out_of_descriptors()
+}
+
 impl AsRef<DiskReserve> for Core {
     fn as_ref(&self) -> &DiskReserve {
         &self.reserve
@@ -61,8 +66,8 @@ impl Core {
                 let ready = self.raw.ready();
                 if let Err(error) = self.process_ready(ready, effects) {
                     let why = format!("the log cannot be written: {error}");
-                    // A repair reopens an intact log, as soon as it can get descriptors.
-                    let is_damage = error.is_corrupt() || error.is_out_of_descriptors();
+                    // A repair reopens an intact log, once it has space and descriptors.
+                    let is_damage = error.is_corrupt() || is_shortage(&error);
                     self.enter_quarantine(Quarantine { why, is_damage });
                     // Pending acknowledgements may depend on the failed write.
                     effects.messages.clear();
@@ -452,7 +457,7 @@ impl Core {
         {
             let snapshot = machine.image();
             match self.checkpoint_machine(snapshot, last.index, last.term) {
-                Err(error) if error.is_disk_full() || error.is_out_of_descriptors() => {
+                Err(error) if is_shortage(&error) => {
                     tracing::warn!(group = self.group, %error, "cannot write a checkpoint; will retry");
                 }
                 outcome => outcome?,
@@ -534,7 +539,7 @@ impl Core {
                 self.begin_discard(effects);
                 true
             }
-            Err(error) if error.is_disk_full() || error.is_out_of_descriptors() => {
+            Err(error) if is_shortage(&error) => {
                 tracing::warn!(group = self.group, %error, "cannot install compacted segments; will retry");
                 false
             }

@@ -66,6 +66,8 @@ class Queues(BrowserTest):
         click(page, "Messages")
         click(page, "Next")
         expect(page.locator("tbody tr")).to_have_count(10)
+        search(page, "key=job*")
+        shows(page, "there are no wildcards")
         search(page, "json.job=17")
         expect(page.locator("tbody th")).to_have_text(["0:17"])
 
@@ -112,6 +114,8 @@ class Queues(BrowserTest):
         click(page, "Return 2 dead letters")
         shows(page, "Waiting dead letters: 1")
         self.assertEqual(take("payouts", 2), [2, 5])
+        search(page, "key=job*")
+        shows(page, "there are no wildcards")
 
     def test_stuck_job_is_retried_and_a_blocking_transaction_is_named(self):
         create_queue("exports", 1, "--on-failure", "keep")

@@ -12,7 +12,7 @@ use highwater_proto::v1::{
 use maud::{Markup, html};
 
 use super::frame::{self, amount};
-use super::messages::{age, key_cell, next_link, search_form, value_cell};
+use super::messages::{age, key_cell, next_link, search_form, search_hints, value_cell};
 use super::requeue::{SELECTION_FORM, checkbox};
 use crate::web::Web;
 use crate::web::api::query;
@@ -125,6 +125,7 @@ pub(super) async fn show(
                 (parts::empty("No dead letters found", html! {
                     @if page.cursor.is_empty() { "A letter waits here from its message's last failure until it is returned or dismissed." }
                     @else { "More remain to be searched." }
+                    (search_hints(search))
                 }))
             } @else {
                 @if may_change { (selection_form(&path, search)) }

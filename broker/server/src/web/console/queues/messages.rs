@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
+use highwater_filter::Filter;
 use highwater_proto::queue::message_state_name;
 use highwater_proto::v1::{self, QueueMessageState};
 use maud::{Markup, html};
@@ -62,6 +63,7 @@ pub(super) async fn show(
                     @if page.next.is_some() { "More remain to be searched." }
                     @else { "Finished messages are not listed. Their events stay in "
                         a href={ (paths::topic(&queue.topic, "?search=")) (url_encode(search)) } { "the topic" } "." }
+                    (search_hints(search))
                 }))
             } @else {
                 (message_table(&web, &caller, &queue, &page.messages))
@@ -82,6 +84,15 @@ pub(super) fn search_form(form: &Form<'_>, path: &str) -> Markup {
             button { "Show" }
         }
         (form.alert())
+    }
+}
+
+/// Explains why a search may have found nothing.
+pub(super) fn search_hints(search: &str) -> Markup {
+    html! {
+        @if let Ok(filter) = Filter::parse(search) {
+            @for hint in filter.hints() { " " (hint) }
+        }
     }
 }
 

@@ -73,10 +73,7 @@ impl Authorizer {
             }
             Action::Consume(topic) => has(Op::READ, Topic(topic)),
             Action::Publish(topic) => has(Op::WRITE, Topic(topic)),
-            Action::PublishToSomeTopic => {
-                has(Op::WRITE, Topic(ANY))
-                    || self.access().acls.allows_some_topic(principal.requester(), Op::WRITE)
-            }
+            Action::PublishToSomeTopic => self.may_publish_to_some_topic(principal),
             Action::RegisterSchema(subject) => has(Op::WRITE, Resource::Subject(subject)),
             Action::ManageSubject(subject) => has(Op::ALTER, Resource::Subject(subject)),
             Action::ConfigureRegistry => has(Op::ALTER, Resource::Subject(ANY)),

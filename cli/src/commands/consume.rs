@@ -5,6 +5,7 @@
 
 mod blocked;
 mod decode;
+mod merge;
 mod queue;
 mod range;
 mod search;

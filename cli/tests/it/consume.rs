@@ -112,3 +112,23 @@ fn wildcard_that_matches_nothing_suggests_a_filter_that_does() {
         assert_eq!(run(&cluster, &format!("orders -f %o --filter {suggested}")), "1");
     }
 }
+
+#[test]
+fn compacted_partitions_are_merged_by_timestamp_and_keep_their_offset_order() {
+    let cluster = Cluster::start();
+    cluster.run_ok(&["topic", "create", "grown", "--partitions=3", "-c", "cleanup.policy=compact"]);
+    for partition in ["2", "0"] {
+        let times = (1..=200).chain([7]).enumerate();
+        let lines: Vec<_> = times
+            .map(|(key, ms)| format!(r#"{{"key": {key}, "value": 0, "timestamp_ms": {ms}}}"#))
+            .collect();
+        let produce = ["produce", "grown", "--input", "json", "-p", partition];
+        let output = cluster.produce(&produce, lines.join("\n").as_bytes());
+        assert!(output.status.success(), "{}", stderr(&output));
+    }
+    let pairs: Vec<_> = (0..199).map(|offset| format!("0:{offset} 2:{offset} ")).collect();
+    let all = cluster.run_ok(&["consume", "grown", "-f", "%p:%o "]);
+    assert_eq!(all, pairs.concat() + "0:199 0:200 2:199 2:200 ");
+    assert_eq!(cluster.run_ok(&["consume", "grown", "-f", "%p", "-n", "3"]), "020");
+    assert_eq!(cluster.run_ok(&["consume", "grown", "-f", "%p", "--until", "2"]), "0202");
+}

@@ -8,10 +8,12 @@ use futures::{FutureExt, Stream, StreamExt, stream};
 use highwater_client::{Client, ConsumeError, Event, Events, reason};
 
 use super::blocked::{self, Blocked};
+use super::merge::Merge;
 use super::range::{ReadRange, Source};
 use super::search::{self, Search};
 use super::{Style, isolation, write_event};
 use crate::args::Consume;
+use crate::backup::manifest::is_compacted;
 use crate::commands::{Session, diagnosis};
 use crate::failure::{Exit, Failure};
 use crate::output::{notice, quiet_on_broken_pipe};
@@ -52,6 +54,8 @@ struct TopicReader<'a> {
 /// What to read of one topic.
 struct Plan<'a> {
     topic: &'a str,
+    topic_id: String,
+    is_compacted: bool,
     range: ReadRange,
     /// The partitions whose range an open transaction cuts short.
     blocked: Blocked,
@@ -117,7 +121,8 @@ impl<'a> TopicReader<'a> {
             (end < partition.offsets()?.end).then_some((partition.partition, end))
         });
         let blocked = blocked.collect();
-        Ok(Plan { topic: name, range, blocked })
+        let is_compacted = is_compacted(&topic.config);
+        Ok(Plan { topic: name, topic_id: topic.id, is_compacted, range, blocked })
     }
 
     async fn print(self, plans: &[Plan<'_>], printer: &mut Printer<'_>) -> Result<(), Failure> {
@@ -130,10 +135,36 @@ impl<'a> TopicReader<'a> {
             return printer.print(stream::select_all(subscriptions)).await;
         }
         for plan in plans {
-            if printer.remaining != Some(0) && !plan.range.ends.is_empty() {
+            if printer.remaining == Some(0) {
+                break;
+            }
+            // Only a subscription can read from a rack's replicas.
+            if plan.is_compacted && plan.range.ends.len() > 1 && self.consume.rack.is_empty() {
+                self.print_merged(plan, printer).await?;
+            } else if !plan.range.ends.is_empty() {
                 let events = self.subscribe(plan).await?;
                 printer.print(Ends(plan.range.ends.clone()).limit(events)).await?;
             }
+        }
+        Ok(())
+    }
+
+    async fn print_merged(self, plan: &Plan<'_>, printer: &mut Printer<'_>) -> Result<(), Failure> {
+        let Self { session, client, consume, .. } = self;
+        let admin = client.admin();
+        let topic = plan.topic;
+        let source = Source { admin: &admin, topic, isolation: isolation(consume) };
+        let mut merge = Merge::new(&plan.range);
+        while !merge.is_finished() && printer.remaining != Some(0) {
+            quiet_on_broken_pipe(printer.out.flush())?;
+            merge.refill(session, &source).await?;
+            printer.print(stream::iter(std::iter::from_fn(|| merge.pop().map(Ok)))).await?;
+        }
+        // Unlike a subscription, a fetch does not check the topic's ID.
+        let current = session.with_timeout("looking up the topic", admin.get_topic(topic)).await?;
+        if current.id != plan.topic_id {
+            let message = format!("topic '{topic}' was deleted and re-created during the read");
+            return Err(Failure::new(Exit::NotFound, message));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use highwater_client::{Header, Record};
 use tokio::io::{BufReader, Stdin};
 
 use super::records::{Entry, Reader, Resume};
-use super::source_order::{KeyOrder, SourceOrder};
+use super::source_order::SourceOrder;
 use crate::failure::Failure;
 use crate::input::Chunks;
 use crate::output::notice;
@@ -22,7 +22,6 @@ pub(super) struct JsonReader {
     has_events: bool,
     position: (u64, Resume),
     source_order: SourceOrder,
-    key_order: KeyOrder,
     printed_warnings: Vec<&'static str>,
 }
 
@@ -35,7 +34,6 @@ impl JsonReader {
             has_events: false,
             position: (1, Resume::Events),
             source_order: SourceOrder::default(),
-            key_order: KeyOrder::default(),
             printed_warnings: Vec::new(),
         }
     }
@@ -51,12 +49,8 @@ impl JsonReader {
         if location.offset.is_none() && (location.topic.is_some() || location.partition.is_some()) {
             self.warn_once(DESTINATION_WARNING);
         }
-        if let (Some(key), Some(timestamp_ms)) = (&record.key, record.timestamp_ms)
-            && let Some(warning) = self.key_order.check(line, &location, key, timestamp_ms)
-        {
-            notice(&warning);
-        }
-        if let Some(warning) = self.source_order.check(line, location) {
+        let key = record.key.as_deref();
+        if let Some(warning) = self.source_order.check(line, &location, key, record.timestamp_ms) {
             notice(&warning);
         }
         let headers = record.headers.into_iter();

@@ -1,73 +1,63 @@
 //! Detects input that lists events out of order, such as the parts of a download in the wrong
 //! order. Publishing it would replace newer values with older ones.
 
-use std::collections::{BTreeMap, HashMap};
-use std::hash::BuildHasher;
+use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash};
 
 use highwater_client::event_json::Location;
 
-/// Bounds the memory. Further partitions are not checked.
-const PARTITIONS_MAX: usize = 100_000;
-const TOPIC_BYTES_MAX: usize = 249;
-/// Bounds the memory. Further keys are not checked.
-const KEYS_MAX: usize = 500_000;
+/// Bounds the memory. Further partitions and keys are not checked.
+const ENTRIES_MAX: usize = 500_000;
 
-/// The last offset of each source partition.
+/// The last event of each source partition and of each key, by hash.
 #[derive(Debug, Default)]
 pub(super) struct SourceOrder {
-    last_offsets: BTreeMap<(String, u32), i64>,
+    offsets: HashMap<u64, i64>,
+    /// The partition and timestamp. A key is in several partitions if its topic has gained some.
+    keys: HashMap<u64, (u32, i64)>,
     has_warned: bool,
 }
 
 impl SourceOrder {
     /// Returns a warning for the first event that is out of order.
-    pub(super) fn check(&mut self, line: u64, source: Location) -> Option<String> {
-        let topic = source.topic.filter(|topic| topic.len() <= TOPIC_BYTES_MAX)?;
-        let partition = source.partition?;
-        let offset = source.offset?;
-        let key = (topic, partition);
-        let is_full = self.last_offsets.len() >= PARTITIONS_MAX;
-        if self.has_warned || (is_full && !self.last_offsets.contains_key(&key)) {
-            return None;
-        }
-        let last = self.last_offsets.insert(key, offset).filter(|last| *last > offset)?;
-        self.has_warned = true;
-        Some(format!(
-            "warning: the input is not in log order: line {line} has offset {offset} of partition {partition}, after offset {last}; older events are published after newer ones"
-        ))
-    }
-}
-
-/// The partition and timestamp of each key's last event. A key is in several partitions if its
-/// topic has gained some, and an export does not order those among themselves.
-#[derive(Debug, Default)]
-pub(super) struct KeyOrder {
-    /// By the hash of the topic and the key.
-    last_events: HashMap<u64, (u32, i64)>,
-    has_warned: bool,
-}
-
-impl KeyOrder {
-    /// Returns a warning for the first event that follows a newer one from another partition.
     pub(super) fn check(
         &mut self,
         line: u64,
         source: &Location,
-        key: &[u8],
-        timestamp_ms: i64,
+        key: Option<&[u8]>,
+        timestamp_ms: Option<i64>,
     ) -> Option<String> {
-        let partition = source.partition.filter(|_| source.offset.is_some())?;
-        let hash = self.last_events.hasher().hash_one((&source.topic, key));
-        let is_full = self.last_events.len() >= KEYS_MAX;
-        if self.has_warned || (is_full && !self.last_events.contains_key(&hash)) {
+        if self.has_warned {
             return None;
         }
-        let (other, last_ms) = self.last_events.insert(hash, (partition, timestamp_ms))?;
+        let partition = source.partition?;
+        let offset = source.offset?;
+        if let Some(topic) = &source.topic
+            && let Some(last) = replace_last(&mut self.offsets, (topic, partition), offset)
+            && last > offset
+        {
+            self.has_warned = true;
+            return Some(format!(
+                "warning: the input is not in log order: line {line} has offset {offset} of partition {partition}, after offset {last}; older events are published after newer ones"
+            ));
+        }
+        let timestamp_ms = timestamp_ms?;
+        let (other, last_ms) =
+            replace_last(&mut self.keys, (&source.topic, key?), (partition, timestamp_ms))?;
         self.has_warned = other != partition && timestamp_ms < last_ms;
         self.has_warned.then(|| format!(
             "warning: line {line}, from partition {partition}, is published after a newer event with its key from partition {other}, so compaction would keep the older value; sort the input with: jq -s 'sort_by(.timestamp_ms)'"
         ))
     }
+}
+
+/// Stores `value` if there is room, and returns the previous value of `key`.
+fn replace_last<T>(last: &mut HashMap<u64, T>, key: impl Hash, value: T) -> Option<T> {
+    let hash = last.hasher().hash_one(key);
+    if last.len() >= ENTRIES_MAX && !last.contains_key(&hash) {
+        return None;
+    }
+    last.insert(hash, value)
 }
 
 #[cfg(test)]
@@ -81,9 +71,8 @@ mod tests {
             [("a", 0, 5), ("a", 1, 0), ("b", 0, 0), ("a", 0, 5), ("a", 0, 4), ("a", 0, 3)];
         let warnings = sources.map(|(topic, partition, offset)| {
             let topic = Some(topic.to_owned());
-            order
-                .check(1, Location { topic, partition: Some(partition), offset: Some(offset) })
-                .is_some()
+            let source = Location { topic, partition: Some(partition), offset: Some(offset) };
+            order.check(1, &source, None, None).is_some()
         });
         assert_eq!(warnings, [false, false, false, false, true, false]);
     }

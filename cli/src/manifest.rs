@@ -409,7 +409,7 @@ mod tests {
 x-topic: &topic {partitions: '12', config: &config {retention.ms: 7d}}
 topics:
   1.10: *topic
-  x-ray: {<<: *topic, config: {<<: *config, segment.ms: 6.048e+08}, x-owner: shop}
+  x-ray: {<<: *topic, config: {<<: *config, segment.ms: 6.048e+08}}
 ---
 queues: {q: {topic: 1.10}}
 schedules: {s: {topic: t, every: 1h, partition: '0', key: 0x10, headers: {a: true}}}

@@ -21,7 +21,7 @@ use super::{Manifest, ScheduleEntry};
 use crate::acl::AclEntry;
 use crate::output::parse_duration;
 
-/// The start of the keys that `apply` skips, as Compose does. They are a place for anchors.
+/// The start of the top-level keys that `apply` skips. They are a place for anchors.
 const EXTENSION_PREFIX: &str = "x-";
 
 /// What a part of a manifest must look like. Only a required part needs a value.
@@ -179,6 +179,10 @@ pub(super) fn is_section(key: &str) -> bool {
     SECTIONS.iter().any(|(name, _)| *name == key)
 }
 
+fn is_top_level(fields: &[(&str, Shape)]) -> bool {
+    fields.iter().map(|field| field.0).eq(SECTIONS.iter().map(|section| section.0))
+}
+
 /// Returns the declarations of one document.
 pub(super) fn read(document: &Node) -> Result<Manifest, Mistake> {
     let value = convert(document, document.line, Fields(SECTIONS))?;
@@ -292,7 +296,9 @@ fn convert_entries(node: &Node, line: usize, shape: Shape) -> Result<Value, Mist
     let mut converted = Mapping::new();
     for (key, value) in node.entries() {
         let name = key.text();
-        if matches!(shape, Fields(_)) && name.starts_with(EXTENSION_PREFIX) {
+        if matches!(shape, Fields(fields) if is_top_level(fields))
+            && name.starts_with(EXTENSION_PREFIX)
+        {
             continue;
         }
         let inner =
@@ -373,7 +379,7 @@ fn unknown_field(key: &str, fields: &[(&'static str, Shape)]) -> String {
             format!("; it belongs {home}, so check its indentation")
         }
         (_, Some((section, _))) => format!("; settings belong under '{section}'"),
-        _ if nearest.is_empty() && names.contains(&"prune") => {
+        _ if nearest.is_empty() && is_top_level(fields) => {
             format!("; a key that only holds anchors must start with '{EXTENSION_PREFIX}'")
         }
         _ => String::new(),
@@ -483,6 +489,7 @@ mod tests {
             ("prune: {topics: ['*.tmp']}", "'*' may only come last"),
             ("topics: {b: {<<: a}}", "line 1: topics.b: '<<' needs a map"),
             ("x-a: &a {partitions: -1}\ntopics: {b: {<<: *a}}", "line 1: topics.b.partitions: -1"),
+            ("queues: {q: {topic: t, x-message-ttl: 5}}", "unknown key 'x-message-ttl'"),
             ("defaults: &a {}", "must start with 'x-'"),
             ("x-a: &a {}\n---\ntopics: {b: *a}", "line 3: topics.b: invalid YAML: an alias"),
             (

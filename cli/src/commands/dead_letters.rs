@@ -122,7 +122,7 @@ pub(super) async fn redrive(
     warn(&total);
     let LetterStep { reopened, republished, missing, lost, dismissed, expired, rejected, .. } =
         total;
-    let mut summary = format!("returned {} dead letter(s)", reopened + republished);
+    let mut summary = format!("returned {}", output::count(reopened + republished, "dead letter"));
     if reopened + republished + dismissed + missing + lost + rejected == 0
         && !args.ranges.is_empty()
     {
@@ -137,7 +137,10 @@ pub(super) async fn redrive(
     let view = RedriveView { reopened, republished, missing, lost, dismissed, expired, rejected };
     report(session, &view, &summary)?;
     if rejected > 0 && reopened + republished == 0 {
-        return Err(Failure::error(format!("{rejected} dead letter(s) could not be returned")));
+        return Err(Failure::error(format!(
+            "{} could not be returned",
+            output::count(rejected, "dead letter")
+        )));
     }
     Ok(())
 }
@@ -156,7 +159,11 @@ pub(super) async fn dismiss(
         all_steps(session, "dismissing", selected, async |it| admin.dismiss(it).await).await?;
     warn(&total);
     let count = total.dismissed;
-    report(session, &ChangedCountView { count }, &format!("dismissed {count} dead letter(s)"))
+    report(
+        session,
+        &ChangedCountView { count },
+        &format!("dismissed {}", output::count(count, "dead letter")),
+    )
 }
 
 fn warn(total: &LetterStep) {
@@ -166,16 +173,13 @@ fn warn(total: &LetterStep) {
     let warnings = [
         (
             total.missing,
-            "keep waiting: the queue no longer has their originals; --republish publishes them, which in a compacted topic replaces newer values",
+            "will keep waiting: the queue no longer has the original; --republish publishes the copy, which in a compacted topic replaces newer values",
         ),
-        (
-            total.lost,
-            "cannot be returned: their originals were deleted before they could be copied",
-        ),
-        (total.expired, "expired or were deleted while they were waiting"),
-        (total.rejected, &format!("were left unchanged ({why})")),
+        (total.lost, "cannot be returned: the original was deleted before it could be copied"),
+        (total.expired, "expired or had been deleted while waiting"),
+        (total.rejected, &format!("remained unchanged ({why})")),
     ];
     for (count, what) in warnings.into_iter().filter(|(count, _)| *count > 0) {
-        notice(&format!("warning: {count} dead letter(s) {what}"));
+        notice(&format!("warning: {} {what}", output::count(count, "dead letter")));
     }
 }

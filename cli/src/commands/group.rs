@@ -176,10 +176,12 @@ fn empty_group_hint(members: &[GroupMember]) -> String {
         (0, 0) => "the last member has just left: try again".to_owned(),
         (0, disconnected) => format!("{disconnected} of its members are disconnected, and {wait}"),
         (connected, 0) => format!(
-            "stop the {connected} connected member(s) that 'broker-cli group describe' lists, or add --wait"
+            "stop the {} that 'broker-cli group describe' lists, or add --wait",
+            output::count(connected, "connected member")
         ),
         (connected, disconnected) => format!(
-            "stop the {connected} connected member(s) that 'broker-cli group describe' lists; {disconnected} more are disconnected, and {wait}"
+            "stop the {} that 'broker-cli group describe' lists; {disconnected} more are disconnected, and {wait}",
+            output::count(connected, "connected member")
         ),
     }
 }
@@ -360,7 +362,8 @@ fn lag(lag: &LagView) -> String {
         }),
     );
     let time = lag.lag_ms.map(|ms| format!(", {}", format_lag_ms(Some(ms)))).unwrap_or_default();
-    let unknown = format!("{} partition(s) have no committed offset", lag.unknown_partitions);
+    let unknown =
+        format!("no committed offset for {}", output::count(lag.unknown_partitions, "partition"));
     let total = match (lag.lag, lag.unknown_partitions) {
         (None, _) => format!("unknown; {unknown}"),
         (Some(records), 0) => format!("{}{time} behind", output::count(records, "event")),

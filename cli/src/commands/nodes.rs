@@ -47,7 +47,9 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
     let admin = session.connect().await?.admin();
     session.with_timeout(&format!("removing node {node}"), admin.remove_node(node)).await?;
     if !wait {
-        output::notice("removal started; 'cluster members' and 'cluster health' show its progress");
+        output::notice(&format!(
+            "removing node {node}; 'broker-cli cluster members' shows the progress"
+        ));
         return output::data(session.format(), &json!({"node": node, "state": "draining"}));
     }
     let deadline = env::now() + session.timeout;
@@ -74,7 +76,10 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
             ));
         }
         if let Some(spinner) = &spinner {
-            spinner.set_message(format!("{} replicas left to move", draining.replicas));
+            spinner.set_message(format!(
+                "{} left to move",
+                output::count(draining.replicas, "replica")
+            ));
             spinner.tick();
         }
         tokio::time::sleep(POLL_INTERVAL).await;

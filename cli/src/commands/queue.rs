@@ -79,7 +79,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let admin = session.connect().await?.admin();
             let retried = admin.retry_messages(&messages.name, selection(&messages));
             let count = session.with_timeout("retrying messages", retried).await?;
-            let summary = format!("{count} message(s) are ready again");
+            let summary = format!("made {} ready again", output::count(count, "message"));
             report(session, &ChangedCountView { count }, &summary)
         }
         Command::Skip(messages) => {
@@ -90,7 +90,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let admin = session.connect().await?.admin();
             let skipped = admin.skip_messages(&messages.name, selection(&messages));
             let count = session.with_timeout("skipping messages", skipped).await?;
-            let summary = format!("skipped {count} message(s)");
+            let summary = format!("skipped {}", output::count(count, "message"));
             report(session, &ChangedCountView { count }, &summary)
         }
         Command::DeadLetters { name, letters } => {
@@ -278,8 +278,9 @@ async fn stuck(session: &Session, filter: MessageFilter, count: usize) -> Result
     if missing.is_empty() {
         return Ok(());
     }
+    let noun = if missing.len() == 1 { "partition" } else { "partitions" };
     let missing = output::list(&Vec::from_iter(missing));
-    Err(Failure::new(Exit::TimedOut, format!("no leader responded for partition(s) {missing}"))
+    Err(Failure::new(Exit::TimedOut, format!("no leader responded for {noun} {missing}"))
         .hint("check 'broker-cli cluster health', or select another partition with -p"))
 }
 

@@ -83,6 +83,11 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
                 }
                 format => output::data(format, &cancelled)?,
             }
+            if selected.is_empty() && created_by.is_none() {
+                notice(
+                    "hint: only schedules that you may list are selected; check your permissions, or select another user's with --created-by",
+                );
+            }
             outcome
         }
         Schedule::Cancel { id: Some(id), .. } => {
@@ -121,11 +126,19 @@ async fn warn_of_further_events(session: &Session, admin: &Admin, id: &str) {
     // The cancellation has succeeded, so a failed check must not fail the command.
     let second = format!("{prefix}2");
     let second = session.with_timeout("reading a schedule", admin.get_schedule(&second)).await;
-    if second.is_ok_and(|second| ScheduleState::LISTED.contains(&second.state())) {
-        notice(&format!(
-            "warning: further events of the same input are still scheduled; cancel them with --prefix={}",
-            quote(&prefix)
-        ));
+    let remedy = format!("cancel them with --prefix={}", quote(&prefix));
+    match second {
+        Ok(second) if ScheduleState::LISTED.contains(&second.state()) => notice(&format!(
+            "warning: further events of the same input are still scheduled; {remedy}"
+        )),
+        Err(failure)
+            if !failure.has_reason(reason::UNKNOWN_SCHEDULE)
+                && !failure.has_reason(reason::INVALID_ARGUMENT) =>
+        {
+            notice(&format!("warning: cannot check for further events of the same input; {remedy}"))
+        }
+        // An ID that is too long with its suffix cannot exist.
+        _ => {}
     }
 }
 

@@ -96,10 +96,9 @@ async fn abort(
         return Ok(false);
     };
     let loss = format!(
-        "aborts transaction '{name}', which has been open for {}, and discards what it wrote to {} \
-         partition(s)",
+        "aborts transaction '{name}', which has been open for {}, and discards what it wrote to {}",
         human_duration_ms(summary.open_ms.unwrap_or_default()),
-        summary.partition_count,
+        output::count(summary.partition_count, "partition"),
     );
     confirm(session.yes, &loss)?;
     // The producer may have begun another transaction while the prompt was waiting.
@@ -164,7 +163,8 @@ fn description(TransactionView { summary, partitions }: &TransactionView) -> Str
     }
     let hidden = (summary.partition_count as usize).saturating_sub(partitions.len());
     if hidden > 0 {
-        text += &format!("\n{hidden} partition(s) are in hidden or deleted topics\n");
+        text +=
+            &format!("\nhidden or deleted topics have {}\n", output::count(hidden, "partition"));
     }
     text
 }

@@ -162,10 +162,14 @@ fn backup_restores_topics_and_committed_offsets() {
     cluster.run_ok(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "2"]);
 
     let first = cluster.cli(&["backup", "create", path]);
-    assert!(stderr(&first).contains("4 new; 4 records of 1 topic,"), "{}", stderr(&first));
+    assert!(
+        stderr(&first).contains("4 new records; in total 4 records of 1 topic,"),
+        "{}",
+        stderr(&first)
+    );
     assert!(cluster.produce(&keyed, b"d:four\n").status.success());
     let second = cluster.cli(&["backup", "create", path]);
-    assert!(stderr(&second).contains("1 new; 5 records"), "{}", stderr(&second));
+    assert!(stderr(&second).contains("1 new record; in total 5 records"), "{}", stderr(&second));
 
     let conflict = cluster.cli(&["backup", "restore", path]);
     assert_eq!(conflict.status.code(), Some(1), "{}", stderr(&conflict));

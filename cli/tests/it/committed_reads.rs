@@ -195,11 +195,14 @@ fn backup_copies_committed_records_up_to_the_open_transaction() {
         orders.commit_offset(group, offset);
     }
     let first = stderr(&cluster.cli(&["backup", "create", path]));
-    assert!(first.contains("4 new; 4 records of 1 topic,"), "{first}");
+    assert!(first.contains("4 new records; in total 4 records of 1 topic,"), "{first}");
     assert!(first.contains("held back at offset 15 by transaction 'slow'"), "{first}");
     orders.commit(open);
     let second = stderr(&cluster.cli(&["backup", "create", path]));
-    assert!(second.contains("1 new; 5 records") && !second.contains("held back"), "{second}");
+    assert!(
+        second.contains("1 new record; in total 5 records") && !second.contains("held back"),
+        "{second}"
+    );
     cluster.run_ok(&["backup", "verify", path]);
 
     cluster.run_ok(&["backup", "restore", path, "--run", "1", "--as", "first"]);

@@ -51,6 +51,11 @@ fn waiting_dead_letters_survive_a_promotion_and_closed_ones_stay_closed() {
     let promoted = target.cli(&words("mirror promote old --topics shop.orders --timeout 1m"));
     assert!(stderr(&promoted).contains("switch that topic too"), "{promoted:?}");
     run(&target, "mirror promote old --timeout 1m");
+    let again = target.cli(&words("mirror promote old --timeout 1m"));
+    assert!(
+        again.status.success() && stderr(&again).contains("already been promoted"),
+        "{again:?}"
+    );
     assert_eq!(waiting(&target), 2);
     run(&target, "queue redrive work");
     assert_eq!(run(&target, "consume --queue work -n 2"), "a\nc\n");

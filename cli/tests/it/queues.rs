@@ -154,7 +154,7 @@ fn stuck_messages_are_listed_with_their_keys_escaped() {
     consume(&cluster, "jobs", &["--reject"]);
     let table = cluster.run_ok(&["queue", "stuck", "jobs", "-n", "1"]);
     assert!(table.lines().count() == 2 && table.contains(r"\u001b[2J"), "{table}");
-    assert!(cluster.run_ok(&["queue", "describe", "jobs"]).contains("2 stuck message(s)"));
+    assert!(cluster.run_ok(&["queue", "describe", "jobs"]).contains("2 stuck messages"));
     assert_eq!(cluster.json(&["queue", "skip", "jobs", "--all", "-y", "-o", "json"])["count"], 2);
 }
 

@@ -163,14 +163,13 @@ fn schedules_of_a_topic_or_prefix_are_counted_and_then_cancelled() {
     for invalid in [&["-y"][..], &["-y", "--prefix", ""], &["-y", "trial", "--topic", "mail"]] {
         assert_eq!(cancel(invalid).status.code(), Some(2), "{invalid:?}");
     }
-    assert_eq!(
-        stderr(&cancel(&["-y", "--prefix", "tri", "--topic", "mail"])),
-        "cancelled 0 schedules\n"
-    );
+    let none = stderr(&cancel(&["-y", "--prefix", "tri", "--topic", "mail"]));
+    assert!(none.starts_with("cancelled 0 schedules\nhint: only schedules"), "{none}");
     assert_eq!(cancel(&["-y", "--prefix", "tri*"]).status.code(), Some(2));
     assert_eq!(cancel(&["-y", "--topic", "ordres"]).status.code(), Some(3));
     assert!(stderr(&cancel(&["trial"])).contains("are still scheduled"));
     assert_eq!(stderr(&cancel(&["-y", "--prefix", "tri"])), "cancelled 1 schedule\n");
     assert_eq!(stderr(&cancel(&["-y", "--topic", "orders"])), "cancelled 1 schedule\n");
     assert_eq!(listed(&cluster, &[]), ["other"]);
+    assert_eq!(stderr(&cancel(&["other"])), "cancelled schedule 'other'\n");
 }

@@ -35,6 +35,7 @@ use crate::backup::repository::Repository;
 use crate::backup::staging::Staging;
 use crate::env;
 use crate::failure::{Exit, Failure};
+use crate::output::count;
 
 /// The most cuts that a run takes if compaction or deletion keeps passing them.
 const CUTS_MAX: usize = 3;
@@ -158,7 +159,8 @@ async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failu
     }
     let created =
         CreateReport { run: RunSummary::from_run(&run), new_records, new_bytes, held_back };
-    let summary = format!("run {}: {new_records} new; {}", run.number, created.run.contents());
+    let added = count(new_records, "new record");
+    let summary = format!("run {}: {added}; in total {}", run.number, created.run.contents());
     report(session, &created, &summary)?;
     match incomplete {
         Some(failure) => Err(failure),

@@ -34,6 +34,10 @@ pub(super) async fn promote(
     stop: MirrorStop,
 ) -> Result<(), Failure> {
     let MirrorStop { name, topics } = stop;
+    // Only the summary depends on this lookup, so its failure must not prevent the promotion.
+    let before = describe(session, admin, &name).await.ok();
+    let stopped_before = before
+        .map_or(0, |mirror| selected(&mirror, &topics).filter(|topic| topic.is_stopped()).count());
     let promoted = admin.promote_mirror(&name, &topics);
     let promoted = session.with_timeout(&format!("promoting mirror '{name}'"), promoted).await;
     let hint = format!("'broker-cli mirror verify {name}' lists every finding");
@@ -43,9 +47,13 @@ pub(super) async fn promote(
     let findings = mirror.verification.iter().flat_map(|it| &it.findings);
     let failed_over: usize =
         findings.filter(|it| it.kind == "failed_over").map(|it| it.topics.len()).sum();
-    let summary = match selected(&mirror, &topics).count().saturating_sub(failed_over) {
+    let total = selected(&mirror, &topics).count();
+    let summary = match total.saturating_sub(failed_over) {
         0 if failed_over > 0 => {
             format!("the topics of mirror {name} have already been failed over")
+        }
+        promoted if promoted > 0 && stopped_before == total => {
+            format!("{} of mirror {name} had already been promoted", count(promoted, "topic"))
         }
         promoted => format!(
             "promoted {} of mirror {name}; restart the clients against this cluster",

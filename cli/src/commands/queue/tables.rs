@@ -4,7 +4,7 @@ use highwater_client::escape;
 use highwater_client::queue::QueueState;
 use highwater_client::views::queue::{BrowsedMessageView, CountsView, StuckMessageView};
 
-use crate::output::{human_duration_ms, or_dash, or_unknown, table};
+use crate::output::{self, human_duration_ms, or_dash, or_unknown, table};
 use crate::position::Timestamp;
 use crate::shell::quote;
 use crate::views::{
@@ -128,16 +128,25 @@ fn notes(view: &QueuePartitionView) -> Vec<String> {
             Some(transaction) => transaction.to_string(),
             None => format!("is held back by offset {offset}"),
         }),
-        positive(view.counts.stuck).map(|count| format!("has {count} stuck message(s)")),
-        positive(view.counts.dead_lettering)
-            .map(|count| format!("is copying {count} message(s) to the dead-letter topic")),
-        positive(view.counts.dropped).map(|count| format!("has dropped {count} failed message(s)")),
+        positive(view.counts.stuck)
+            .map(|count| format!("has {}", output::count(count, "stuck message"))),
+        positive(view.counts.dead_lettering).map(|count| {
+            format!("is copying {} to the dead-letter topic", output::count(count, "message"))
+        }),
+        positive(view.counts.dropped)
+            .map(|count| format!("has dropped {}", output::count(count, "failed message"))),
         positive(view.counts.dead_lettered)
-            .map(|count| format!("has written {count} dead letter(s) so far")),
-        positive(view.counts.purged).map(|count| format!("has had {count} message(s) purged")),
-        positive(view.counts.filtered).map(|count| format!("has filtered out {count} event(s)")),
-        positive(view.counts.unexamined)
-            .map(|count| format!("counts {count} event(s) as ready that it has not examined yet")),
+            .map(|count| format!("has written {} so far", output::count(count, "dead letter"))),
+        positive(view.counts.purged)
+            .map(|count| format!("has had {} purged", output::count(count, "message"))),
+        positive(view.counts.filtered)
+            .map(|count| format!("has filtered out {}", output::count(count, "event"))),
+        positive(view.counts.unexamined).map(|count| {
+            format!(
+                "counts {} as ready that it has not examined yet",
+                output::count(count, "event")
+            )
+        }),
     ];
     let line = |finding| format!("Partition {} {finding}.\n", view.partition);
     findings.into_iter().flatten().map(line).collect()

@@ -56,9 +56,11 @@ install_combined() {
 
 # Calls a method of `Workload` in combined/workload.py, and waits for it.
 workload() {
+    local reason
     # The subshell takes the SIGPIPE if the workload has exited.
-    (echo "$*" >&"$workload_in") && read -r -u "$workload_out" ||
-        die "round ${round:-0} (${taken_steps[*]:-setup}) of seed $seed failed at '$*'; see clients/verdict"
+    if (echo "$*" >&"$workload_in") && read -r -u "$workload_out"; then return; fi
+    reason=$(grep -m 1 VIOLATION "$work/clients/verdict" || tail -n 1 "$work/clients/verdict")
+    die "round ${round:-0} (${taken_steps[*]:-setup}) of seed $seed failed at '$*'; from clients/verdict: ${reason#  }"
 }
 
 # Like `workload`, and appends each node as ID:HOST:PORT.

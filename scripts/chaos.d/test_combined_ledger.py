@@ -8,8 +8,12 @@ from combined.ledger import (
     Ledger,
     Position,
     Record,
+    Rejection,
+    check_copies,
     check_filtered,
     check_findings,
+    check_letter_times,
+    check_offsets_topic,
     check_outputs,
     check_queue,
     check_recovery,
@@ -184,6 +188,39 @@ class FindingsTest(Case):
             f"it omits findings (1): {stuck}",
             f"it has findings without cause (1): {stuck._replace(amount=None)}",
         )
+
+
+class FormatTest(Case):
+    def test_copy_must_have_every_expected_field(self):
+        at, fields = Position(0, 0), {"value": None, "headers": []}
+        self.assert_finds(check_copies([(at, fields)], {at: fields | {"key": "a"}}))
+        for stored in {}, {at: fields | {"value": b""}}:
+            self.assertTrue(list(check_copies([(at, fields)], stored)))
+
+    def test_last_record_of_the_offsets_topic_must_have_the_committed_offset(self):
+        key = b"\0\x01\0\x07billing\0\x06orders\0\0\0\x01"
+        old, new = ((key, b"\0\3" + it.to_bytes(8, "big") + bytes(14)) for it in (0, 5))
+        committed = {("billing", "orders", 1): 5, ("billing", "orders", 2): None}
+        self.assert_finds(check_offsets_topic([old, new, (b"\0\2\0\0", None)], committed))
+        for records in [], [new, old], [new, (key, None)]:
+            self.assertTrue(list(check_offsets_topic(records, committed)))
+
+    def test_letter_must_have_its_failure_time_once_the_level_allows_it(self):
+        for at_ms, saved, is_needed, violations in (
+            (103, "100", True, 0),
+            (103, "100", False, 0),
+            (100, None, False, 0),
+            (100, None, True, 1),
+            (103, None, False, 1),
+            (100, "100", True, 1),
+            (103, "103", True, 1),
+            (96, "100", True, 1),
+            (206, "100", True, 1),
+        ):
+            headers = [{"key": "id", "value": "a"}, {"key": "dead-letter-timestamp", "value": saved}]
+            letter = {"timestamp_ms": at_ms, "headers": headers}
+            found = check_letter_times([letter], {"a": Rejection(100, 102, is_needed)}, 200, 5)
+            self.assertEqual(len(list(found)), violations, letter)
 
 
 class ReportTest(Case):

@@ -175,6 +175,10 @@ class Client:
             self.run(*arguments, "-o", "json", stdin=stdin, exit_codes=exit_codes)
         )
 
+    def query_lines(self, *arguments: str, stdin: str = "") -> list[Any]:
+        output = self.run(*arguments, "-o", "json", stdin=stdin)
+        return [json.loads(it) for it in output.splitlines()]
+
     def read(self, topic: str) -> list[Record]:
         return [
             to_record(json.loads(it))

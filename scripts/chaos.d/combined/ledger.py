@@ -4,6 +4,7 @@ Does no I/O. Times are seconds on the clients' monotonic clock. Checks yield the
 """
 
 import math
+import struct
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -282,6 +283,75 @@ def check_recovery(
         yield from compare(
             f"'continues_uploads' {what}", it.get("continues_uploads", False), end > 0
         )
+
+
+def check_copies(
+    expected: Iterable[tuple[Position, Mapping[str, object]]],
+    log: Mapping[Position, Mapping[str, object]],
+) -> Iterator[str]:
+    """Each acknowledged position holds an event with the expected fields."""
+    yield from violation(
+        "copies differ from their input",
+        (
+            f"offset {position.offset} is {log.get(position)} instead of {fields}"
+            for position, fields in expected
+            if not fields.items() <= log.get(position, {}).items()
+        ),
+    )
+
+
+def check_offsets_topic(
+    records: Iterable[tuple[bytes, bytes | None]],
+    committed: Mapping[tuple[str, str, int], int | None],
+) -> Iterator[str]:
+    """Compares Kafka's `__consumer_offsets` with offsets by group, topic and partition."""
+    latest = dict(records)
+    for (group, topic, partition), offset in committed.items():
+        # `OffsetCommitKey` 1, and the version and offset that start `OffsetCommitValue` 3.
+        names = (struct.pack(">h", len(it)) + it.encode() for it in (group, topic))
+        value = latest.get(b"\0\1" + b"".join(names) + struct.pack(">i", partition))
+        yield from compare(
+            f"(version, offset) of {group} for {topic}/{partition} in __consumer_offsets",
+            value and struct.unpack_from(">hq", value),
+            None if offset is None else (3, offset),
+        )
+
+
+class Rejection(NamedTuple):
+    """A worker's rejection of a job. Its times are Unix milliseconds."""
+
+    original_ms: int
+    sent_ms: int
+    # Whether the feature level was already known to give letters their failure time.
+    needs_failure_time: bool
+
+
+def check_letter_times(
+    letters: Iterable[Mapping[str, Any]],
+    rejections: Mapping[str, Rejection],
+    now_ms: int,
+    error_ms: int,
+) -> Iterator[str]:
+    """A dead letter has the time of its failure, and its original's in a header (ADR 124)."""
+    wrong = []
+    for letter in letters:
+        headers = {it["key"]: it["value"] for it in letter["headers"]}
+        # `check_queue` reports letters without a rejection.
+        if (rejection := rejections.get(headers.get("id", ""))) is None:
+            continue
+        at_ms, saved = letter["timestamp_ms"], headers.get("dead-letter-timestamp")
+        if saved is None:
+            is_valid = at_ms == rejection.original_ms and not rejection.needs_failure_time
+        else:
+            is_valid = (
+                saved == str(rejection.original_ms)
+                # Most jobs are younger than `error_ms` when they fail.
+                and at_ms != rejection.original_ms
+                and rejection.sent_ms - error_ms <= at_ms <= now_ms + error_ms
+            )
+        if not is_valid:
+            wrong.append(f"{headers['id']} at {at_ms} with header {saved}, {rejection}")
+    yield from violation("dead letters have wrong times", wrong)
 
 
 class Finding(NamedTuple):

@@ -10,8 +10,9 @@ from typing import Any
 
 from .clients import Cluster, to_record
 from .feature import Feature, Logs
-from .ledger import Finding, violation
+from .ledger import Finding, check_offsets_topic, violation
 from .monitoring import Metrics
+from .offsets_topic import read_offsets_topic
 
 # The age of a backlog from which each alert may fire. Only a long round gets there.
 BACKLOG_ALERTS_S = {"HighwaterGroupFallsBehind": 300, "HighwaterQueueBehind": 900}
@@ -103,7 +104,17 @@ class Reports(Feature):
         # Affects only added partitions: the other offsets have to survive the round on their own.
         self.advance()
 
+    def compare_offsets_topic(self) -> Iterable[str]:
+        """Includes `billing`, which commits and aborts its offsets in transactions."""
+        committed = {
+            (group, it["topic"], it["partition"]): it["committed_offset"]
+            for group in ("reports", "billing")
+            for it in self.operator.query("group", "lag", group)["partitions"]
+        }
+        return check_offsets_topic(read_offsets_topic(self.operator), committed)
+
     def figures(self, metrics: Metrics) -> Iterable[str]:
+        yield from self.compare_offsets_topic()
         yield from self.compare_lag(metrics, "reports", self.backlog)
         yield from self.compare_queue(metrics, "reports", ready=self.backlog)
         jobs = Finding("unfinished_messages", "reports", self.backlog)

@@ -1,12 +1,22 @@
 """A keyed queue of shipments. A Rust worker competes with an HTTP worker that also retries and rejects."""
 
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from .clients import Cluster, to_finding, to_record
-from .feature import UNFINISHED, Feature, Logs
-from .ledger import Event, Finding, check_findings, check_queue, compare, violation
+from .feature import CLOCK_ERROR_S_MAX, UNFINISHED, Feature, Logs
+from .ledger import (
+    Event,
+    Finding,
+    Rejection,
+    check_findings,
+    check_letter_times,
+    check_queue,
+    compare,
+    violation,
+)
 from .monitoring import Metrics
 
 ACTION_WEIGHTS = {"acknowledge": 6, "retry": 1, "reject": 2}
@@ -20,6 +30,7 @@ QUEUE_SETTINGS = (
 )
 # From this level on, every node can select dead letters.
 SELECTION_LEVEL = 7
+FAILURE_TIME_LEVEL = 8
 
 
 class Shipping(Feature):
@@ -31,7 +42,7 @@ class Shipping(Feature):
         # Both workers append a job before they acknowledge it, so the file has the order of their work.
         self.history = cluster.folder / "shipping.out"
         self.verified_bytes = self.backed_up_bytes = 0
-        self.rejected: set[str] = set()
+        self.rejected: dict[str, Rejection] = {}
         self.finished: set[str] = set()
         self.letters = self.new_letters = 0
         # Letters that came from a backup, and that the restored queue does not count.
@@ -39,6 +50,7 @@ class Shipping(Feature):
         # Letters that a restore brought back without their jobs, which committed after its cut.
         self.orphans: set[Event] = set()
         self.can_select_letters = False
+        self.has_failure_times = False
         self.dismissed: list[Mapping[str, int]] = []
 
     def create(self) -> None:
@@ -60,7 +72,11 @@ class Shipping(Feature):
                 with self.history.open("a") as file:
                     file.write(f"id={job}\n")
             elif action == "reject":
-                self.rejected.add(job)
+                self.rejected[job] = Rejection(
+                    message["timestamp_ms"],
+                    int(time.time() * 1000),
+                    self.has_failure_times,
+                )
             receipts[action].append(message["receipt"])
         if receipts:
             self.client.http("POST", "/v1/queues/shipping/acknowledge", receipts)
@@ -100,7 +116,9 @@ class Shipping(Feature):
         return {"redrive": self.redrive_one}
 
     def on_resume(self) -> None:
-        self.can_select_letters = self.feature_level() >= SELECTION_LEVEL
+        level = self.feature_level()
+        self.can_select_letters = level >= SELECTION_LEVEL
+        self.has_failure_times = level >= FAILURE_TIME_LEVEL
 
     def waiting_letters(self) -> dict[str, Any]:
         return {
@@ -157,12 +175,22 @@ class Shipping(Feature):
 
     def verify(self, logs: Logs) -> Iterable[str]:
         jobs, letters = logs.read("shipments"), logs.read("shipping.dead-letter")
+        yield from check_letter_times(
+            self.operator.query_lines("consume", "shipping.dead-letter"),
+            self.rejected,
+            now_ms=int(time.time() * 1000),
+            error_ms=CLOCK_ERROR_S_MAX * 1000,
+        )
         history = self.history.read_text()
         handled = [
             it.removeprefix("id=") for it in history[self.verified_bytes :].split()
         ]
         yield from check_queue(
-            jobs, handled, self.rejected, [it.event.id for it in letters], self.finished
+            jobs,
+            handled,
+            set(self.rejected),
+            [it.event.id for it in letters],
+            self.finished,
         )
         originals = {it.event for it in jobs}
         yield from violation(

@@ -13,6 +13,7 @@ from .archive import Archive, check_stored
 from .billing import Billing
 from .clicks import Clicks
 from .clients import Client, Cluster, Port, RequestFailed, request, to_finding
+from .exports import Exports
 from .feature import Feature, Logs
 from .fees import Fees
 from .labels import Labels
@@ -76,6 +77,7 @@ class Workload:
             Profiles(cluster, seed),
             Clicks(cluster, seed),
             Reports(cluster, seed),
+            Exports(cluster, seed),
             Partner(cluster, seed),
             Returns(cluster, seed),
             Vault(cluster, seed),

@@ -24,14 +24,18 @@ default_tier=(
 )
 full_tier=(
     "${default_tier[@]}"
-    asan tutorialbuild tutorial generated fuzzbuild cargoinstall crates shop quotas httpclients
-    kafkadiff kafkasuites kafkacopy ecosystem schemasuites avro stores
+    kafkacopy kafkadiff schemasuites stores kafkasuites shop httpclients quotas ecosystem avro
+    generated fuzzbuild cargoinstall crates asan tutorialbuild tutorial
 )
 
 # Brokers under test mostly wait, so some steps run in lanes, beside the others. Each lane runs its
 # steps in order. A tier waits for such a step where it lists it; `+STEP` makes a lane wait for one.
 # The first four install tools that the fault runs share, so the tier waits for them before those.
-lanes=('+build samples libraries objectstorage storeddata console http packages archive compose')
+lanes=(
+    '+build samples libraries objectstorage storeddata console http packages archive compose'
+    '+upgrade kafkacopy kafkadiff'
+    '+upgrade +storeddata schemasuites stores kafkasuites'
+)
 # These lanes run at the lowest priority, so none of their steps may have a deadline.
 idle_lanes=(
     '+tools clippy doc'
@@ -69,6 +73,9 @@ declare -A paths=(
     [compose]='Dockerfile .dockerignore docker-compose .env README.md broker/ client/ cli/'
     [composeflights]='Dockerfile docker-compose.yml .env broker/server/src/config'
 )
+
+# What scripts/instructions counts, and the drivers of other brokers for scripts/compare.
+measuring_features=highwater-broker/instructions,highwater-bench/compare
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
@@ -126,8 +133,7 @@ use_check_directory() { export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/check CC=true 
 
 step_clippy() {
     use_check_directory
-    # With what scripts/instructions counts, and the drivers of other brokers.
-    cargo clippy --workspace --all-targets --features highwater-broker/instructions,highwater-bench/compare --locked --quiet -- -D warnings
+    cargo clippy --workspace --all-targets --features "$measuring_features" --locked --quiet -- -D warnings
 }
 
 # Python that predates the type check. All other Python, except tests, must pass `mypy --strict`.
@@ -195,7 +201,7 @@ test_threads=${RUST_TEST_THREADS:-$((2 * $(getconf _NPROCESSORS_ONLN)))}
 step_build() {
     cargo build --workspace --locked --quiet --bins --tests
     [ "$PROFILE" = debug ] ||
-        cargo build --workspace --locked --quiet --bins --profile "$PROFILE" --features highwater-broker/instructions
+        cargo build --workspace --locked --quiet --bins --profile "$PROFILE" --features "$measuring_features"
 }
 
 # The README's command, with more seeds. The simulators also start at another seed than by default.

@@ -14,13 +14,16 @@ declare -A kafka_node_pid=()
 install_kafka() {
     local tool
     for tool in java mvn; do command -v "$tool" >/dev/null || die "'$tool' is needed (Java 17)"; done
-    if [ -e "$kafka_folder/done" ]; then return; fi
     mkdir -p "$kafka_folder"
-    cp "$root/scripts/kafka-server.d/pom.xml" "$kafka_folder"
-    say "fetching Kafka ..."
-    (cd "$kafka_folder" && mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=lib \
-        ${kafka_release:+"-Dkafka.version=$kafka_release"}) || die "Maven failed"
-    touch "$kafka_folder/done"
+    (
+        # Scripts run side by side.
+        flock 9
+        [ ! -e "$kafka_folder/done" ] || exit 0
+        say "fetching Kafka ..."
+        cd "$kafka_folder" && cp "$root/scripts/kafka-server.d/pom.xml" . &&
+            mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=lib \
+                ${kafka_release:+"-Dkafka.version=$kafka_release"} && touch ./done
+    ) 9>"$kafka_folder/lock" || die "Maven failed"
 }
 
 # Becomes class $1 of Kafka with the arguments behind it: call it in a shell of its own.

@@ -7,9 +7,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_client::queue::NewQueue;
-use highwater_client::{Client, FetchOptions, NewSchedule, NewTopic, ScheduleFilter, Start};
+use highwater_client::{
+    AdminError, Client, FetchOptions, NewSchedule, NewTopic, ScheduleFilter, Start,
+};
 use highwater_proto::v1;
 use highwater_proto::v1::queue_service_client::QueueServiceClient;
+use tonic::Code;
 
 use super::test_cluster::{Credential, TestCluster};
 use crate::harness::*;
@@ -32,22 +35,35 @@ async fn connect(rig: &TestCluster, credential: &Credential) -> Client {
     builder.user(&credential.user, &credential.secret).connect().await.unwrap()
 }
 
+/// Repeats a change until it has been applied. On a busy machine, a node can miss this test's short
+/// `auth.metadata_age_ms_max` for longer than the client retries.
+async fn apply<T, F: Future<Output = Result<T, AdminError>>>(change: impl Fn() -> F) {
+    until("a change being applied", || async {
+        let Err(error) = change().await else { return true };
+        let was_applied = error.code() == Code::AlreadyExists;
+        assert!(was_applied || error.is_retriable(), "{error}");
+        was_applied
+    })
+    .await;
+}
+
 impl Flows {
     pub(super) async fn configure(rig: &TestCluster, root: &Credential, user: &Credential) -> Self {
         let flows = Self { user: user.user.clone(), root: root.clone(), published: 0, copied: 0 };
         let (client, name, target) = (connect(rig, user).await, &*flows.user, &flows.target());
         let admin = client.admin();
-        admin.create_topic(NewTopic::new(name).partitions(1)).await.unwrap();
+        apply(|| admin.create_topic(NewTopic::new(name).partitions(1))).await;
         // Every message fails as soon as its first lock expires.
         let failing =
             map(&[("lock", "100ms"), ("max_deliveries", "1"), ("dead_letter_topic", target)]);
         let [native, shared] =
             flows.queues().map(|queue| NewQueue::new(queue, name).settings(failing.clone()));
-        admin.create_queue(native).await.unwrap();
+        apply(|| admin.create_queue(native.clone())).await;
         let config = map(&[("errors.deadletterqueue.topic.name", target)]);
-        admin.update_share_group_config(name, config, []).await.unwrap();
+        apply(|| admin.update_share_group_config(name, config.clone(), [])).await;
         // The group's configuration decides the owner, not the user who creates its queue.
-        connect(rig, root).await.admin().create_queue(shared).await.unwrap();
+        let root_admin = connect(rig, root).await.admin();
+        apply(|| root_admin.create_queue(shared.clone())).await;
         let schedule = NewSchedule::new(Duration::from_secs(86_400), "later").id(name);
         client.producer(name).build().schedule_all(vec![schedule]).await.unwrap();
         flows

@@ -180,10 +180,7 @@ class Client:
         return [json.loads(it) for it in output.splitlines()]
 
     def read(self, topic: str) -> list[Record]:
-        return [
-            to_record(json.loads(it))
-            for it in self.run("consume", topic, "-o", "json").splitlines()
-        ]
+        return [to_record(it) for it in self.query_lines("consume", topic)]
 
     def partitions(self, topic: str) -> Any:
         return self.query("topic", "describe", topic)["partitions"]

@@ -19,7 +19,7 @@ compare_acls() {
     local login="org.apache.kafka.common.security.plain.PlainLoginModule required"
     for user in admin ada bob; do login+=" user_$user=\"$password\""; done
     install_kafka
-    start_kafka "$port" "listeners=$listeners" "log.dirs=$work/kafka-acls" \
+    start_compared_kafka "$port" "listeners=$listeners" "log.dirs=$work/kafka-acls" \
         "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,IPV4:$sasl,IPV6:$sasl" \
         sasl.enabled.mechanisms=PLAIN \
         "listener.name.ipv4.plain.sasl.jaas.config=$login;" "listener.name.ipv6.plain.sasl.jaas.config=$login;" \

@@ -114,9 +114,9 @@ fn wildcard_that_matches_nothing_suggests_a_filter_that_does() {
 }
 
 #[test]
-fn compacted_partitions_are_merged_by_timestamp_and_keep_their_offset_order() {
+fn partitions_are_merged_by_timestamp_and_keep_their_offset_order() {
     let cluster = Cluster::start();
-    cluster.run_ok(&["topic", "create", "grown", "--partitions=3", "-c", "cleanup.policy=compact"]);
+    cluster.run_ok(&["topic", "create", "grown", "--partitions=3"]);
     for partition in ["2", "0"] {
         let times = (1..=200).chain([7]).enumerate();
         let lines: Vec<_> = times
@@ -131,4 +131,5 @@ fn compacted_partitions_are_merged_by_timestamp_and_keep_their_offset_order() {
     assert_eq!(all, pairs.concat() + "0:199 0:200 2:199 2:200 ");
     assert_eq!(cluster.run_ok(&["consume", "grown", "-f", "%p", "-n", "3"]), "020");
     assert_eq!(cluster.run_ok(&["consume", "grown", "-f", "%p", "--until", "2"]), "0202");
+    assert_eq!(cluster.run_ok(&["consume", "grown", "-f", "%p:%o ", "--rack", "a"]), all);
 }

@@ -14,7 +14,7 @@ use crate::position::Position;
 const COUNT_STEPS: i64 = 32;
 const STEP_RECORDS_MIN: i64 = 256;
 /// The most partitions that are looked up at once. Each may wait for a download from tiered storage.
-const LOOKUPS_MAX: usize = 32;
+pub(super) const LOOKUPS_MAX: usize = 32;
 
 /// The start of each partition and, without `--follow`, its end.
 #[derive(Debug, Default)]

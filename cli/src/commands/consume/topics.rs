@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Stdout, Write};
 use std::task::Poll;
 
-use futures::{FutureExt, Stream, StreamExt, stream};
-use highwater_client::{Client, ConsumeError, Event, Events, reason};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use highwater_client::{Client, ConsumeError, ConsumerBuilder, Event, Events, reason};
 
 use super::blocked::{self, Blocked};
-use super::merge::Merge;
-use super::range::{ReadRange, Source};
+use super::merge::merge_by_timestamp;
+use super::range::{LOOKUPS_MAX, ReadRange, Source};
 use super::search::{self, Search};
 use super::{Style, isolation, write_event};
 use crate::args::Consume;
-use crate::backup::manifest::is_compacted;
 use crate::commands::{Session, diagnosis};
 use crate::failure::{Exit, Failure};
 use crate::output::{notice, quiet_on_broken_pipe};
@@ -24,6 +23,12 @@ const OUT_OF_RANGE_HINT: &str = "choose an offset within the range, select one p
 
 /// A number from which an offset may be meant as seconds since 1970.
 const UNIX_TIME_MIN: i64 = 1_000_000_000;
+
+/// The most subscriptions for one topic, since each buffers at least one batch. Partitions that
+/// share a subscription are not merged with each other.
+const SUBSCRIPTIONS_MAX: usize = 1_000;
+/// The bytes that all subscriptions of a topic read ahead.
+const READ_AHEAD_BYTES: usize = 16 << 20;
 
 pub(super) async fn run(
     session: &Session,
@@ -54,8 +59,6 @@ struct TopicReader<'a> {
 /// What to read of one topic.
 struct Plan<'a> {
     topic: &'a str,
-    topic_id: String,
-    is_compacted: bool,
     range: ReadRange,
     /// The partitions whose range an open transaction cuts short.
     blocked: Blocked,
@@ -121,15 +124,14 @@ impl<'a> TopicReader<'a> {
             (end < partition.offsets()?.end).then_some((partition.partition, end))
         });
         let blocked = blocked.collect();
-        let is_compacted = is_compacted(&topic.config);
-        Ok(Plan { topic: name, topic_id: topic.id, is_compacted, range, blocked })
+        Ok(Plan { topic: name, range, blocked })
     }
 
     async fn print(self, plans: &[Plan<'_>], printer: &mut Printer<'_>) -> Result<(), Failure> {
         if self.consume.follow {
             let mut subscriptions = Vec::new();
             for plan in plans {
-                subscriptions.push(self.subscribe(plan).await?);
+                subscriptions.push(self.follow(plan).await?);
             }
             printer.style.start_streaming(&mut printer.out)?;
             return printer.print(stream::select_all(subscriptions)).await;
@@ -138,54 +140,53 @@ impl<'a> TopicReader<'a> {
             if printer.remaining == Some(0) {
                 break;
             }
-            // Only a subscription can read from a rack's replicas.
-            if plan.is_compacted && plan.range.ends.len() > 1 && self.consume.rack.is_empty() {
-                self.print_merged(plan, printer).await?;
-            } else if !plan.range.ends.is_empty() {
-                let events = self.subscribe(plan).await?;
-                printer.print(Ends(plan.range.ends.clone()).limit(events)).await?;
-            }
+            printer.print(self.read_to_end(plan).await?).await?;
         }
         Ok(())
     }
 
-    async fn print_merged(self, plan: &Plan<'_>, printer: &mut Printer<'_>) -> Result<(), Failure> {
+    async fn follow(self, plan: &Plan<'_>) -> Result<Events, Failure> {
         let Self { session, client, consume, .. } = self;
-        let admin = client.admin();
-        let topic = plan.topic;
-        let source = Source { admin: &admin, topic, isolation: isolation(consume) };
-        let mut merge = Merge::new(&plan.range);
-        while !merge.is_finished() && printer.remaining != Some(0) {
-            quiet_on_broken_pipe(printer.out.flush())?;
-            merge.refill(session, &source).await?;
-            printer.print(stream::iter(std::iter::from_fn(|| merge.pop().map(Ok)))).await?;
-        }
-        // Unlike a subscription, a fetch does not check the topic's ID.
-        let current = session.with_timeout("looking up the topic", admin.get_topic(topic)).await?;
-        if current.id != plan.topic_id {
-            let message = format!("topic '{topic}' was deleted and re-created during the read");
-            return Err(Failure::new(Exit::NotFound, message));
-        }
-        Ok(())
-    }
-
-    async fn subscribe(self, plan: &Plan<'_>) -> Result<Events, Failure> {
-        let Self { session, client, consume, position } = self;
-        let mut builder = client.consumer(plan.topic).stall_timeout(session.timeout);
-        builder = builder.rack(&consume.rack).isolation(isolation(consume));
-        // A search that ends needs every event, to report how many it has examined.
-        if consume.follow {
-            builder = builder.filter(search::broker_filter(client, consume).await);
-        }
-        builder = match position {
-            Position::BeforeEnd(_) => (plan.range.starts.iter())
-                .fold(builder, |all, (partition, start)| all.start_at(*partition, *start)),
-            position => builder.start(position.start()?),
-        };
+        // Only here do the brokers filter: a search that ends reports how many events it examined.
+        let filter = search::broker_filter(client, consume).await;
+        let mut builder = self.consumer(plan, plan.range.starts.keys()).filter(filter);
         if !consume.partitions.is_empty() {
             builder = builder.partitions(consume.partitions.clone());
         }
         session.with_timeout("subscribing", builder.subscribe()).await
+    }
+
+    /// Subscribes to each partition separately, so that flow control pauses those that are ahead.
+    async fn read_to_end(
+        self,
+        plan: &Plan<'_>,
+    ) -> Result<impl Stream<Item = Result<Event, ConsumeError>> + Unpin, Failure> {
+        let ends = Vec::from_iter(plan.range.ends.clone());
+        let groups = ends.chunks(ends.len().div_ceil(SUBSCRIPTIONS_MAX).max(1));
+        let credit_bytes = READ_AHEAD_BYTES / groups.len().max(1);
+        let subscriptions = groups.map(|group| async move {
+            let ends = BTreeMap::from_iter(group.iter().copied());
+            let builder = self.consumer(plan, ends.keys()).partitions(ends.keys().copied());
+            let subscription = builder.credit_bytes(credit_bytes).subscribe();
+            let events = self.session.with_timeout("subscribing", subscription).await?;
+            Ok::<_, Failure>(Ends(ends).limit(events))
+        });
+        let streams = stream::iter(subscriptions).buffered(LOOKUPS_MAX).try_collect().await?;
+        Ok(merge_by_timestamp(streams))
+    }
+
+    /// Returns a consumer that starts `partitions` where the plan does.
+    fn consumer<'p>(
+        self,
+        plan: &Plan<'_>,
+        partitions: impl Iterator<Item = &'p u32>,
+    ) -> ConsumerBuilder {
+        let Self { session, client, consume, .. } = self;
+        let mut builder = client.consumer(plan.topic).stall_timeout(session.timeout);
+        for partition in partitions {
+            builder = builder.start_at(*partition, plan.range.starts[partition]);
+        }
+        builder.rack(&consume.rack).isolation(isolation(consume))
     }
 }
 

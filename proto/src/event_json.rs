@@ -5,16 +5,15 @@
 
 mod fields;
 mod split;
+mod warnings;
 
 use serde::{Deserialize, Serialize};
 
 use crate::v1;
 use fields::Fields;
 use split::Splitter;
-
-/// What is lost by publishing an event whose [`Event::is_preview`] is set.
-pub const PREVIEW_WARNING: &str = "lists of messages and dead letters omit headers, and show data \
-    that has a schema as text: for exact copies, read the topic";
+pub use warnings::Warning;
+use warnings::Warnings;
 
 /// How the field `value` represents a record's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,8 +60,6 @@ pub struct Event {
     pub value_schema: Option<SourceSchema>,
     /// An invalid location is the caller's to report, because `produce` accepts any.
     pub location: Result<Location, Error>,
-    /// Whether it comes from a list of messages or dead letters.
-    pub is_preview: bool,
 }
 
 /// Why the input cannot be published from some line on.
@@ -90,11 +87,12 @@ pub struct Parser {
     input: Splitter,
     /// The remaining events of the current page.
     page: Option<Splitter>,
+    warnings: Warnings,
 }
 
 impl Parser {
     pub fn new(chosen: ChosenSchemas) -> Self {
-        Self { chosen, input: Splitter::new(1), page: None }
+        Self { chosen, input: Splitter::new(1), page: None, warnings: Warnings::default() }
     }
 
     /// Appends input, which may end anywhere.
@@ -113,18 +111,23 @@ impl Parser {
             if let Some(page) = &mut self.page
                 && let Some(object) = page.next_object()?
             {
-                return Fields::parse(object)?.event(self.chosen).map(Some);
+                return Fields::parse(object)?.event(self.chosen, &mut self.warnings).map(Some);
             }
             self.page = None;
             let Some(object) = self.input.next_object()? else { return Ok(None) };
             let fields = Fields::parse(object)?;
             let Some(events) = fields.events_of_page()? else {
-                return fields.event(self.chosen).map(Some);
+                return fields.event(self.chosen, &mut self.warnings).map(Some);
             };
             let page = self.page.insert(Splitter::new(object.line_of(events)));
             page.push(events.as_bytes());
             page.finish();
         }
+    }
+
+    /// Returns the first warning of each kind about the events so far, in the order of the input.
+    pub fn warnings(&self) -> &[Warning] {
+        self.warnings.found()
     }
 
     /// Returns the line from which the input can be read again, starting with the last event or

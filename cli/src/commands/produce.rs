@@ -10,7 +10,6 @@ mod json;
 mod lines;
 mod records;
 mod schedule;
-mod source_order;
 mod transaction;
 
 use std::collections::VecDeque;

@@ -9,6 +9,7 @@ use crate::backup::assert_exit;
 use crate::cluster::Cluster;
 use crate::queues::wait_for_dead_letters;
 use crate::schemas::register;
+use crate::stderr;
 
 const ALL_FIELDS: &[&str] = &["key", "value", "headers", "timestamp_ms"];
 
@@ -29,13 +30,18 @@ fn produce(cluster: &Cluster, options: &str, input: &str) -> std::process::Outpu
     cluster.produce(&arguments, input.as_bytes())
 }
 
-/// Returns the lines of the response's body. HTTP/1.0 sends it without chunks.
-fn request(cluster: &Cluster, route: &str, body: &str) -> impl Iterator<Item = String> + use<> {
+/// Returns the lines of the response. HTTP/1.0 sends its body without chunks.
+fn response(cluster: &Cluster, route: &str, body: &str) -> impl Iterator<Item = String> + use<> {
     let mut socket = TcpStream::connect(cluster.broker.web_addr().unwrap()).unwrap();
     let head = "host: localhost\r\ncontent-type: application/json\r\ncontent-length";
     let request = format!("{route} HTTP/1.0\r\n{head}: {}\r\n\r\n{body}", body.len());
     socket.write_all(request.as_bytes()).unwrap();
-    let lines = BufReader::new(socket).lines().map(Result::unwrap);
+    BufReader::new(socket).lines().map(Result::unwrap)
+}
+
+/// Returns the lines of the response's body.
+fn request(cluster: &Cluster, route: &str, body: &str) -> impl Iterator<Item = String> + use<> {
+    let lines = response(cluster, route, body);
     lines.skip_while(|line| !line.is_empty()).skip(1).map(|line| line + "\n")
 }
 
@@ -160,6 +166,19 @@ fn truncated_entry_of_a_list_is_not_published() {
         assert!(http(cluster, "POST /v1/topics/copy/batch", &entry).contains("truncated"));
     }
     assert_eq!(run(cluster, "consume copy"), "");
+}
+
+#[test]
+fn both_readers_give_the_same_warnings() {
+    let cluster = &start();
+    let input = r#"{"value": 1, "value": 2} {"value": 3, "timestamp_ms": 1798761600}"#;
+    let printed = stderr(&produce(cluster, "copy --input json", input));
+    let printed: Vec<_> = printed.lines().filter_map(|it| it.strip_prefix("warning: ")).collect();
+    let lines: Vec<_> = response(cluster, "POST /v1/topics/copy/batch", input).collect();
+    let returned = lines.iter().filter_map(|line| line.strip_prefix("highwater-warning: "));
+    assert_eq!(printed.len(), 2, "{printed:?}");
+    assert_eq!(Vec::from_iter(returned), printed);
+    assert_eq!(run(cluster, "consume copy"), "2\n3\n2\n3\n");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use serde::de::{DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::split::Object;
+use super::warnings::{Warning, Warnings};
 use super::{ChosenSchemas, Error, ErrorKind, Event, Location, SourceSchema, ValueFormat};
 use crate::v1;
 
@@ -68,6 +69,7 @@ struct Members<'a> {
     offset: Option<&'a str>,
     decoded: Option<&'a str>,
     events: Option<&'a str>,
+    first_repeated: Option<&'static str>,
     first_of_listing: Option<Member<'a>>,
     first_not_of_event: Option<Member<'a>>,
     first_not_of_page: Option<Member<'a>>,
@@ -89,17 +91,22 @@ impl<'a> Members<'a> {
         } else if self.first_not_of_page.is_none() && !PAGE_FIELDS.contains(&&*name) {
             self.first_not_of_page = Some((name.clone(), json));
         }
+        let mut set = |name: &'static str, member: &mut Option<&'a str>| {
+            if member.replace(json).is_some() {
+                self.first_repeated.get_or_insert(name);
+            }
+        };
         match &*name {
-            "key" => self.key.json = Some(json),
+            "key" => set("key", &mut self.key.json),
             "key_schema_id" => self.key.schema_id = Some(json),
             "key_message" => self.key.message = Some(json),
-            "value" => self.value.json = Some(json),
+            "value" => set("value", &mut self.value.json),
             "value_schema_id" => self.value.schema_id = Some(json),
             "value_message" => self.value.message = Some(json),
             "value_format" => self.value_format = Some(json),
             "value_truncated" => self.value_truncated = Some(json),
-            "headers" => self.headers = Some(json),
-            "timestamp_ms" => self.timestamp_ms = Some(json),
+            "headers" => set("headers", &mut self.headers),
+            "timestamp_ms" => set("timestamp_ms", &mut self.timestamp_ms),
             "topic" => self.topic = Some(json),
             "partition" => self.partition = Some(json),
             "offset" => self.offset = Some(json),
@@ -132,7 +139,11 @@ impl<'a> Fields<'a> {
         }
     }
 
-    pub(super) fn event(&self, chosen: ChosenSchemas) -> Result<Event, Error> {
+    pub(super) fn event(
+        &self,
+        chosen: ChosenSchemas,
+        warnings: &mut Warnings,
+    ) -> Result<Event, Error> {
         self.check_names()?;
         let members = &self.members;
         let format = self.typed(members.value_format, "value_format", "json, text or base64")?;
@@ -141,14 +152,22 @@ impl<'a> Fields<'a> {
         self.check_complete(key.as_ref())?;
         let milliseconds = "a whole number of milliseconds since 1970";
         let timestamp_ms = self.typed(members.timestamp_ms, "timestamp_ms", milliseconds)?;
-        Ok(Event {
-            line: self.object.line,
+        let line = self.object.line;
+        let event = Event {
+            line,
             record: v1::Record { key, value, headers: self.headers()?, timestamp_ms },
             key_schema,
             value_schema,
             location: self.location(),
-            is_preview: self.is_preview(),
-        })
+        };
+        if self.is_preview() {
+            warnings.add(Warning::Preview);
+        }
+        if let Some(name) = members.first_repeated {
+            warnings.add(Warning::RepeatedField { line, name });
+        }
+        warnings.check(&event);
+        Ok(event)
     }
 
     fn is_preview(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The parser of the JSON form of events.
 
 use bytes::Bytes;
-use highwater_proto::event_json::{ChosenSchemas, Parser};
+use highwater_proto::event_json::{ChosenSchemas, Parser, Warning};
 use proptest::prelude::*;
 
 /// Describes each event as `LINE VALUE HEADER...`, followed by the error if there is one.
@@ -131,6 +131,52 @@ fn broken_line_fails_without_waiting_for_the_end_of_the_input() {
         parser.push(input.as_bytes());
         assert_eq!(parser.next_event().unwrap_err().line, 2, "{input}");
         assert_eq!(parser.resume_line(), resume_line, "{input}");
+    }
+}
+
+fn warnings(lines: &[String]) -> Vec<Warning> {
+    let mut parser = Parser::new(ChosenSchemas::default());
+    parser.push(lines.join("\n").as_bytes());
+    parser.finish();
+    while parser.next_event().unwrap().is_some() {}
+    parser.warnings().to_vec()
+}
+
+#[test]
+fn first_step_back_of_a_partition_and_of_a_key_are_both_reported() {
+    let events = [
+        ("a", 0, 5, 9),
+        ("a", 1, 0, 9),
+        ("b", 0, 0, 1),
+        ("a", 0, 5, 9),
+        ("a", 0, 4, 8),
+        ("a", 0, 3, 7),
+        ("a", 1, 1, 6),
+        ("a", 2, 0, 5),
+    ];
+    let lines = events.map(|(topic, partition, offset, ms)| {
+        let location = format!(r#""topic":"{topic}","partition":{partition},"offset":{offset}"#);
+        format!(r#"{{{location},"timestamp_ms":{ms},"key":"k","value":1}}"#)
+    });
+    let expected = [
+        Warning::LogOrder { line: 5, partition: 0, offset: 4, previous_offset: 5 },
+        Warning::KeyOrder { line: 7, partition: 1, previous_partition: 0 },
+    ];
+    assert_eq!(warnings(&lines), expected);
+}
+
+#[test]
+fn repeated_field_and_timestamp_in_another_unit_are_reported() {
+    let of = |fields: &str| warnings(&[format!(r#"{{"value":1,{fields}}}"#)]);
+    assert_eq!(of(r#""value":2"#), [Warning::RepeatedField { line: 1, name: "value" }]);
+    for (zeros, unit) in [("", "seconds"), ("000000", "microseconds"), ("000000000", "nanoseconds")]
+    {
+        let timestamp = format!(r#""timestamp_ms":1798761600{zeros}"#);
+        assert_eq!(of(&timestamp), [Warning::TimestampUnit { line: 1, unit }]);
+        assert_eq!(of(&format!(r#"{timestamp},"partition":0,"offset":0"#)), [], "a copy");
+    }
+    for timestamp_ms in [-1, 0, 1_798_761_600_000_i64] {
+        assert_eq!(of(&format!(r#""timestamp_ms":{timestamp_ms}"#)), []);
     }
 }
 

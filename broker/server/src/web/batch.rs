@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use highwater_proto::event_json::{
-    self, ChosenSchemas, ErrorKind, Event, Location, Parser, SourceSchema,
+    self, ChosenSchemas, ErrorKind, Event, Location, Parser, SourceSchema, Warning,
 };
 use highwater_proto::{media_type, v1};
 use serde::de::{Deserializer, SeqAccess, Visitor};
@@ -122,8 +122,7 @@ pub(super) struct Batch {
     /// Each record, with the partition that it asks for.
     pub(super) records: Vec<(Option<u32>, v1::Record)>,
     pub(super) decoded: Vec<DecodedParts>,
-    /// Whether an event comes from a list of messages or dead letters.
-    pub(super) has_previews: bool,
+    pub(super) warnings: Vec<Warning>,
 }
 
 /// The keys or values that `consume --decode` converted to JSON with one schema.
@@ -170,6 +169,7 @@ impl Batch {
                 self.add(event)?;
             }
         }
+        self.warnings = parser.warnings().to_vec();
         Ok(())
     }
 
@@ -187,7 +187,6 @@ impl Batch {
         if let Some(schema) = event.value_schema {
             self.add_decoded(RecordPart::Value, schema)?;
         }
-        self.has_previews |= event.is_preview;
         self.records.push((partition.filter(|_| offset.is_none()), event.record));
         Ok(())
     }

@@ -1,13 +1,10 @@
 //! `produce --input json`: feeds the parser that the HTTP API also uses.
 
-use highwater_client::event_json::{
-    self, ChosenSchemas, ErrorKind, Event, PREVIEW_WARNING, Parser,
-};
+use highwater_client::event_json::{self, ChosenSchemas, ErrorKind, Event, Parser};
 use highwater_client::{Header, Record};
 use tokio::io::{BufReader, Stdin};
 
 use super::records::{Entry, Reader, Resume};
-use super::source_order::SourceOrder;
 use crate::failure::Failure;
 use crate::input::Chunks;
 use crate::output::notice;
@@ -21,8 +18,9 @@ pub(super) struct JsonReader {
     is_end: bool,
     has_events: bool,
     position: (u64, Resume),
-    source_order: SourceOrder,
-    printed_warnings: Vec<&'static str>,
+    /// How many of the parser's warnings have been printed.
+    printed_warnings: usize,
+    has_warned_of_destination: bool,
 }
 
 impl JsonReader {
@@ -33,25 +31,25 @@ impl JsonReader {
             is_end: false,
             has_events: false,
             position: (1, Resume::Events),
-            source_order: SourceOrder::default(),
-            printed_warnings: Vec::new(),
+            printed_warnings: 0,
+            has_warned_of_destination: false,
         }
     }
 
     fn entry(&mut self, event: Event) -> Entry {
-        let Event { line, record, key_schema, value_schema, location, is_preview } = event;
+        let Event { line, record, key_schema, value_schema, location } = event;
         self.move_to(line);
         self.has_events = true;
-        if is_preview {
-            self.warn_once(PREVIEW_WARNING);
+        for warning in &self.parser.warnings()[self.printed_warnings..] {
+            notice(&format!("warning: {warning}"));
+            self.printed_warnings += 1;
         }
         let location = location.unwrap_or_default();
-        if location.offset.is_none() && (location.topic.is_some() || location.partition.is_some()) {
-            self.warn_once(DESTINATION_WARNING);
-        }
-        let key = record.key.as_deref();
-        if let Some(warning) = self.source_order.check(line, &location, key, record.timestamp_ms) {
-            notice(&warning);
+        let names_destination =
+            location.offset.is_none() && (location.topic.is_some() || location.partition.is_some());
+        if names_destination && !self.has_warned_of_destination {
+            self.has_warned_of_destination = true;
+            notice(&format!("warning: {DESTINATION_WARNING}"));
         }
         let headers = record.headers.into_iter();
         let record = Record {
@@ -80,13 +78,6 @@ impl JsonReader {
             Some(start) => (start, Resume::Lines),
             None => (line, Resume::Events),
         };
-    }
-
-    fn warn_once(&mut self, warning: &'static str) {
-        if !self.printed_warnings.contains(&warning) {
-            self.printed_warnings.push(warning);
-            notice(&format!("warning: {warning}"));
-        }
     }
 }
 

@@ -7,7 +7,8 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use highwater_proto::event_json::{ChosenSchemas, PREVIEW_WARNING};
+use highwater_proto::deletion::WARNING_KEY;
+use highwater_proto::event_json::ChosenSchemas;
 use highwater_proto::v1;
 use highwater_schemas::selector::Selector;
 use prost::Message;
@@ -135,13 +136,13 @@ pub(super) async fn publish_batch(
     let has_schema = |part: RecordPart| choices.iter().any(|choice| choice.part == part);
     let chosen =
         ChosenSchemas { key: has_schema(RecordPart::Key), value: has_schema(RecordPart::Value) };
-    let Batch { mut records, decoded, has_previews } = if is_bare {
+    let Batch { mut records, decoded, warnings } = if is_bare {
         Batch::of_values(framing, &body.bytes)?
     } else {
         Batch::of_events(framing, &body.bytes, chosen)?
     };
-    if has_previews {
-        warning.insert("highwater-warning", HeaderValue::from_static(PREVIEW_WARNING));
+    for text in warnings.iter().filter_map(|it| HeaderValue::try_from(it.to_string()).ok()) {
+        warning.append(WARNING_KEY, text);
     }
     for (partition, record) in &mut records {
         *partition = partition.or(default_partition);

@@ -362,7 +362,12 @@ impl Node {
     async fn join_loop(self, is_restart: bool) {
         let work = async {
             if is_restart {
-                self.check_fences_at_start().await;
+                self.query_all_nodes().await;
+                if let Some(why) = self.stale_copy_error() {
+                    return self.fail_stale_copy(&why).await;
+                }
+                // Admits Raft traffic.
+                self.inner.fences.set_checked();
             }
             while !self.inner.membership.is_member() {
                 self.bootstrap_round().await;
@@ -517,28 +522,12 @@ impl Node {
 
     /// Fails the node because the metadata group rejected this start.
     pub(super) async fn fail_rejected(&self, outcome: &MetadataOutcome) {
+        let why = format!("the cluster rejected this node: {}", outcome.message);
         if outcome.reason == STALE_DIRECTORY_REASON {
-            self.reset_boot_counter().await;
+            self.fail_stale_copy(&why).await;
+        } else {
+            self.fail_data_dir_mismatch(&why);
         }
-        self.fail_data_dir_mismatch(&format!(
-            "the cluster rejected this node: {}",
-            outcome.message
-        ));
-    }
-
-    /// Resets the boot counter on disk. Rejected starts increment the counter too. Without the
-    /// reset, a stale copy of the data directory that a supervisor keeps restarting would
-    /// eventually reach the original's counter. The node would then vote despite its missing data.
-    async fn reset_boot_counter(&self) {
-        let node = self.clone();
-        let stored =
-            self.inner.deps.tasks.run_blocking(move || node.inner.membership.reset_boot_counter());
-        let why = match stored.await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => error.to_string(),
-            Err(error) => error.to_string(),
-        };
-        tracing::warn!(why, "cannot reset the boot counter of this stale copy");
     }
 
     /// Fails the node because its data directory does not match the cluster.

@@ -12,6 +12,7 @@ pub(super) mod joining;
 pub(super) mod majority;
 pub(super) mod quorum;
 pub(super) mod rollback_timer;
+mod stale_copy;
 
 use std::path::PathBuf;
 use std::sync::Arc;

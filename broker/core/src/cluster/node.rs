@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use highwater_proto::internal;
-use highwater_storage::{DiskSpace, Identity};
+use highwater_storage::DiskSpace;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -445,7 +445,7 @@ impl Node {
         request: &internal::GetFoundingStateRequest,
     ) -> internal::GetFoundingStateResponse {
         let bootstrapper = &self.inner.membership.bootstrapper;
-        let Identity { cluster_id, boot_counter, .. } = self.inner.membership.identity();
+        let cluster_id = self.inner.membership.cluster_id();
         if !cluster_id.is_empty() && request.cluster_id == cluster_id {
             self.record_member_address(request.member.as_ref(), request.boot_counter);
         }
@@ -463,7 +463,7 @@ impl Node {
             feature_level: self.inner.deps.feature_level,
             nodes: nodes.collect(),
             metadata_index: metadata.applied_index,
-            boot_counter,
+            boot_counter: self.reported_boot_counter(),
             founders: bootstrapper.seed_incarnations(),
             clean_index: self.inner.replicas.clean_index(),
             fences: self.inner.fences.all(),

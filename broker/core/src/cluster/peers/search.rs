@@ -80,12 +80,11 @@ impl Node {
 
     /// Builds a state request that also announces this node's address.
     pub(crate) fn state_request(&self) -> GetFoundingStateRequest {
-        let identity = self.inner.membership.identity();
         GetFoundingStateRequest {
             seeds: self.inner.config.seeds.clone(),
-            cluster_id: identity.cluster_id,
+            cluster_id: self.inner.membership.cluster_id(),
             member: Some(self.own_member()),
-            boot_counter: identity.boot_counter,
+            boot_counter: self.reported_boot_counter(),
         }
     }
 

@@ -50,8 +50,8 @@ impl Node {
             && self.inner.fences.is_abandoned(self.shared_view().metadata_index)
     }
 
-    /// Queries every node for its fences after a restart, then admits Raft traffic.
-    pub(crate) async fn check_fences_at_start(&self) {
+    /// Queries every node after a restart, and adopts its fences and its records of the nodes.
+    pub(crate) async fn query_all_nodes(&self) {
         // The tail of the metadata log may add nodes that are missing from its checkpoint.
         if let Some(replica) = self.replica(METADATA_GROUP) {
             let _ = tokio::time::timeout(RESPONSE_TIMEOUT, replica.wait_until_replayed()).await;
@@ -67,7 +67,6 @@ impl Node {
             }
             self.fetch_peer_states(new).await;
         }
-        self.inner.fences.set_checked();
     }
 
     /// Queries nodes for their state and adopts their fences. Returns the responses from this

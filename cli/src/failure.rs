@@ -70,6 +70,11 @@ impl Failure {
         self.reason == reason
     }
 
+    /// Whether a node that is down could have caused the failure.
+    pub(crate) fn suggests_outage(&self) -> bool {
+        matches!(self.exit, Exit::TimedOut) && !self.has_reason(reason::REMOTE_UNAVAILABLE)
+    }
+
     /// Sets the hint if the failure has this reason code.
     pub(crate) fn hint_if(self, reason: &str, hint: &str) -> Self {
         if self.has_reason(reason) { self.hint(hint) } else { self }

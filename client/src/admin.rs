@@ -245,6 +245,8 @@ impl Admin {
         let shared = &self.client.shared;
         let timeout = shared.config.request_timeout;
         let ping = |channel: GuardedChannel| {
+            // Calls that wait for another, dead node can open a healthy node's breaker.
+            let channel = channel.bypassing_breaker();
             let request = v1::GetClusterRequest { client: Some(shared.connections.client_info()) };
             with_timeout(
                 timeout,

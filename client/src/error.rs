@@ -174,9 +174,13 @@ impl Refusal {
     }
 
     /// Replaces a failure to reach a broker with an `earlier` response to the same call. The last
-    /// attempt often goes to a node that is down, or has too little time left.
+    /// attempt often goes to a node that is down, or has too little time left. An open circuit
+    /// breaker is only the result of earlier failures, so any of them replaces it.
     pub(crate) fn explained_by(self, earlier: Option<Self>) -> Self {
-        let explains = |earlier: &Self| earlier.is_broker_response() && !self.is_broker_response();
+        let explains = |earlier: &Self| {
+            self.reason() == reason::CIRCUIT_OPEN
+                || (earlier.is_broker_response() && !self.is_broker_response())
+        };
         let Some(mut earlier) = earlier.filter(explains) else { return self };
         earlier.may_have_been_written |= self.may_have_been_written;
         earlier

@@ -13,10 +13,12 @@ pub(super) const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Appends the likely cause to `failure`, if one is found within [`DIAGNOSIS_TIMEOUT`].
 pub(super) async fn diagnose(client: &Client, failure: Failure) -> Failure {
-    let checks = async { tokio::join!(unreachable(client), problems(client)) };
-    let Ok((unreachable, problems)) = tokio::time::timeout(DIAGNOSIS_TIMEOUT, checks).await else {
-        return failure;
-    };
+    // Each check has its own limit, because health is slow in just the cases that the other explains.
+    let (unreachable, problems) = tokio::join!(
+        tokio::time::timeout(DIAGNOSIS_TIMEOUT, unreachable(client)),
+        tokio::time::timeout(DIAGNOSIS_TIMEOUT, problems(client)),
+    );
+    let (unreachable, problems) = (unreachable.unwrap_or_default(), problems.unwrap_or_default());
     if !unreachable.is_empty() {
         let hint = "check that these brokers are running, and that the other nodes can reach them: 'broker-cli cluster health'";
         return failure.with_cause(&unreachable.join("; ")).hint(hint);
@@ -34,7 +36,7 @@ pub(super) async fn reachability_problem(admin: &Admin, node: &NodeDescription) 
         return None;
     }
     let refusal = admin.ping_node(node).await.err()?;
-    matches!(refusal.reason(), reason::CONNECTION | reason::CIRCUIT_OPEN)
+    (refusal.reason() == reason::CONNECTION)
         .then(|| format!("node {} cannot be reached from here ({})", node.id, refusal.message))
 }
 

@@ -18,6 +18,7 @@ async fn a_lost_node_makes_results_incomplete_instead_of_zero() {
     });
     let cluster = cluster.start().await;
     cluster.create(NewTopic::new("orders").partitions(3).replication_factor(1)).await;
+    cluster.create(NewTopic::new("wide").partitions(24).replication_factor(1)).await;
     let client = cluster.client().await;
     let admin = client.admin();
     let producer = client.producer("orders").build();
@@ -65,7 +66,7 @@ async fn a_lost_node_makes_results_incomplete_instead_of_zero() {
         (&["group", "lag", group, "-o", "json"], "orders/0".to_owned()),
         (&["apply", "--plan", "--prune", file.to_str().unwrap()], "partition 0".to_owned()),
         (&["group", "reset-offsets", group, "--to", "end"], group.to_owned()),
-        (&["consume", "orders", "-o", "-5"], "reading the partitions' offsets".to_owned()),
+        (&["consume", "orders", "-o", "-5"], "reading the offsets of orders/0".to_owned()),
         (&["topic", "trim", "orders", "-p", "0", "--to", "end", "--yes"], "orders".to_owned()),
     ] {
         let output = run(arguments);
@@ -73,6 +74,13 @@ async fn a_lost_node_makes_results_incomplete_instead_of_zero() {
         assert!(stderr(&output).contains(&named), "{arguments:?}: {}", stderr(&output));
         assert_eq!(stdout(&output), "", "{arguments:?}");
     }
+    // Concurrent lookups wait at the healthy nodes, which must not be blamed for that.
+    let error = stderr(&run(&["consume", "wide"]));
+    assert!(!error.contains("circuit breaker"), "{error}");
+    for node in (1..=3).filter(|node| *node != lost) {
+        assert!(!error.contains(&format!("node {node} cannot be reached")), "{error}");
+    }
+    assert!(error.contains("reading the offsets of wide/"), "{error}");
     // The leaders of the surviving partitions count their records, whichever node gets the request.
     fs::write(&file, "topics: {orders: {config: {retention.ms: 30}}}").unwrap();
     let plan = stdout(&run(&["apply", "--plan", "-o", "json", file.to_str().unwrap()]));

@@ -58,6 +58,8 @@ pub(crate) struct GuardedChannel {
     /// Fails the calls that another node has served.
     expected_node: Option<u64>,
     probe: Option<Probe>,
+    /// Whether calls neither wait for the breaker nor count towards it.
+    bypasses_breaker: bool,
     /// Learns from each call's outcome. `None` on the admin socket, which reaches every node.
     routes: Option<Arc<Routes>>,
     /// Set when the pool must replace the connection: its background task has ended, or it leads to
@@ -67,7 +69,7 @@ pub(crate) struct GuardedChannel {
 
 /// A call in flight. If it is cancelled, it counts as a failure only if it was already slow.
 struct Call {
-    /// `None` for a probe.
+    /// `None` if the call bypasses the breaker.
     permit: Option<Permit>,
     is_finished: bool,
     guarded: GuardedChannel,
@@ -95,6 +97,7 @@ impl GuardedChannel {
             target_node: None,
             expected_node: None,
             probe: None,
+            bypasses_breaker: false,
             routes: None,
             is_closed,
         }
@@ -128,7 +131,12 @@ impl GuardedChannel {
 
     pub(super) fn into_probe(self, probe: Probe) -> Self {
         let authorization = self.authorization.filter(|_| probe == Probe::Authenticated);
-        Self { probe: Some(probe), authorization, ..self }
+        Self { probe: Some(probe), authorization, bypasses_breaker: true, ..self }
+    }
+
+    /// For a call that tests whether the broker responds, whatever became of earlier calls.
+    pub(crate) fn bypassing_breaker(self) -> Self {
+        Self { bypasses_breaker: true, ..self }
     }
 
     /// Sets the node that calls are forwarded to.
@@ -310,7 +318,7 @@ impl Service<http::Request<Body>> for GuardedChannel {
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let started = self.env.now();
-        let permit = self.probe.is_none().then(|| self.breaker.try_permit(started));
+        let permit = (!self.bypasses_breaker).then(|| self.breaker.try_permit(started));
         let Ok(permit) = permit.transpose() else {
             let status = self.circuit_open_status();
             return Box::pin(async move { Err(status.into()) });

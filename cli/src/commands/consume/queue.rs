@@ -67,7 +67,7 @@ pub(super) async fn run(
             printer.style.start_streaming(&mut std::io::stdout())?;
         }
         let is_interrupted = match printer.print_and_close(messages, signal.as_mut()).await {
-            Err(failure) if failure.has_reason(reason::CONNECTION) => {
+            Err(failure) if failure.suggests_outage() => {
                 return Err(diagnosis::diagnose(client, failure).await);
             }
             outcome => outcome?,

@@ -43,7 +43,7 @@ impl Source<'_> {
         position: Position,
         until: Option<Position>,
     ) -> Result<ReadRange, Failure> {
-        let lookups = partitions.iter().map(|&partition| async move {
+        let look_up = |partition| async move {
             let start = match position {
                 Position::BeforeEnd(count) => {
                     Start::Offset(self.before_end(partition, count).await?)
@@ -62,9 +62,12 @@ impl Source<'_> {
             let fetched = self.fetch_one(partition, start).await?;
             let has_records = fetched.events.first().is_some_and(|event| event.offset < end);
             Ok::<_, Failure>((partition, start, has_records.then_some(end), readable_end))
-        });
+        };
         let mut range = ReadRange::default();
-        let lookups = lookups.map(|it| session.with_timeout("reading the partitions' offsets", it));
+        let lookups = partitions.iter().map(|&partition| async move {
+            let context = format!("reading the offsets of {}/{partition}", self.topic);
+            session.with_timeout(&context, look_up(partition)).await
+        });
         let mut results = stream::iter(lookups).buffer_unordered(LOOKUPS_MAX);
         while let Some((partition, start, end, readable_end)) = results.try_next().await? {
             range.starts.insert(partition, start);

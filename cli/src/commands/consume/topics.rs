@@ -21,6 +21,9 @@ use crate::position::Position;
 /// The hint for an offset outside a partition's range.
 const OUT_OF_RANGE_HINT: &str = "choose an offset within the range, select one partition with -p, or use '-o start' or '-o end'";
 
+/// The hint for an offset that has left the range since it was checked.
+const DELETED_HINT: &str = "events were deleted during the read, so the output is incomplete";
+
 /// A number from which an offset may be meant as seconds since 1970.
 const UNIX_TIME_MIN: i64 = 1_000_000_000;
 
@@ -39,12 +42,10 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let reader = TopicReader { session, client, consume, position };
     match reader.run(style).await {
-        // Only connection failures need a diagnosis of the cluster.
-        Err(failure) if failure.has_reason(reason::CONNECTION) => {
+        Err(failure) if failure.suggests_outage() => {
             Err(diagnosis::diagnose(client, failure).await)
         }
-        outcome => outcome
-            .map_err(|failure| failure.hint_if(reason::OFFSET_OUT_OF_RANGE, OUT_OF_RANGE_HINT)),
+        outcome => outcome,
     }
 }
 
@@ -70,7 +71,10 @@ impl<'a> TopicReader<'a> {
         // All topics first, so that a wrong name fails the command before it prints anything.
         let mut plans = Vec::new();
         for topic in &consume.topics {
-            plans.push(self.plan(topic).await?);
+            let plan = self.plan(topic).await;
+            plans.push(
+                plan.map_err(|it| it.hint_if(reason::OFFSET_OUT_OF_RANGE, OUT_OF_RANGE_HINT))?,
+            );
         }
         let mut remaining = consume.number;
         let has_records = plans.iter().any(|plan| !plan.range.ends.is_empty());
@@ -105,12 +109,7 @@ impl<'a> TopicReader<'a> {
         let partitions = if consume.partitions.is_empty() { &all } else { &consume.partitions };
         let source = Source { admin: &admin, topic: name, isolation: isolation(consume) };
         let until = (!consume.follow).then_some(consume.until.unwrap_or(Position::End));
-        let range = match source.resolve_range(session, partitions, position, until).await {
-            Err(failure) if consume.topics.len() > 1 => {
-                return Err(failure.context(&format!("topic '{name}'")));
-            }
-            range => range?,
-        };
+        let range = source.resolve_range(session, partitions, position, until).await?;
         if let Some(Position::Offset(offset @ UNIX_TIME_MIN..)) = until
             && range.ends.values().all(|end| *end < offset)
         {
@@ -134,13 +133,16 @@ impl<'a> TopicReader<'a> {
                 subscriptions.push(self.follow(plan).await?);
             }
             printer.style.start_streaming(&mut printer.out)?;
-            return printer.print(stream::select_all(subscriptions)).await;
+            let printed = printer.print(stream::select_all(subscriptions)).await;
+            return printed
+                .map_err(|it| it.hint_if(reason::OFFSET_OUT_OF_RANGE, OUT_OF_RANGE_HINT));
         }
         for plan in plans {
             if printer.remaining == Some(0) {
                 break;
             }
-            printer.print(self.read_to_end(plan).await?).await?;
+            let printed = printer.print(self.read_to_end(plan).await?).await;
+            printed.map_err(|it| it.hint_if(reason::OFFSET_OUT_OF_RANGE, DELETED_HINT))?;
         }
         Ok(())
     }
@@ -162,6 +164,12 @@ impl<'a> TopicReader<'a> {
         plan: &Plan<'_>,
     ) -> Result<impl Stream<Item = Result<Event, ConsumeError>> + Unpin, Failure> {
         let ends = Vec::from_iter(plan.range.ends.clone());
+        if ends.len() > SUBSCRIPTIONS_MAX {
+            notice(&format!(
+                "warning: more than {SUBSCRIPTIONS_MAX} partitions of '{}' have events, so they are only partly merged by timestamp",
+                plan.topic
+            ));
+        }
         let groups = ends.chunks(ends.len().div_ceil(SUBSCRIPTIONS_MAX).max(1));
         let credit_bytes = READ_AHEAD_BYTES / groups.len().max(1);
         let subscriptions = groups.map(|group| async move {

@@ -28,6 +28,7 @@ use tokio::time::Instant;
 
 use super::{Session, diagnosis};
 use crate::args::Produce;
+use crate::backup::manifest::is_compacted;
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{Format, notice, quiet_on_broken_pipe};
@@ -72,7 +73,7 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
         .await?;
     let encoders =
         session.with_timeout("looking up the schema", Encoders::fetch(&client, &produce)).await?;
-    let records = records::read(&produce, encoders);
+    let records = records::read(&produce, encoders, is_compacted(&topic.config));
     if produce.condition.is_set() {
         return conditional::run(session, &client, &produce, records, topic.partitions.len()).await;
     }
@@ -260,7 +261,10 @@ impl<'a> Publisher<'a> {
                 self.report.acknowledged(&ack)
             }
             Err(error) => {
-                self.fail(position, Failure::from(error).context(&position.to_string()));
+                // The broker rejects a whole batch. Only the first record is certainly alone in one.
+                let may_be_another = error.reason() == reason::INVALID_BATCH && position.index > 0;
+                let prefix = if may_be_another { "the batch that starts at " } else { "" };
+                self.fail(position, Failure::from(error).context(&format!("{prefix}{position}")));
                 Ok(())
             }
         }

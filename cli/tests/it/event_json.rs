@@ -182,6 +182,31 @@ fn both_readers_give_the_same_warnings() {
 }
 
 #[test]
+fn event_without_a_key_stops_an_import_into_a_compacted_topic_at_its_line() {
+    let cluster = &start();
+    run(cluster, "topic create prices -p 3 -c cleanup.policy=compact");
+    let mut lines: Vec<_> =
+        (1..=60).map(|key| json!({"key": key, "value": 0}).to_string()).collect();
+    lines[29] = json!({"value": 0}).to_string();
+    let output = produce(cluster, "prices --input json", &lines.join("\n"));
+    assert_exit(&output, 1, "line 30 has no key");
+    assert_exit(&output, 1, "tail -n +30");
+    assert_eq!(run(cluster, "consume prices").lines().count(), 29);
+}
+
+#[test]
+fn rejected_batch_is_not_blamed_on_its_first_line() {
+    let cluster = &start();
+    run(cluster, "topic alter copy -c message.timestamp.before.max.ms=1h");
+    let input = "{\"value\": 1}\n{\"value\": 2, \"timestamp_ms\": 5}";
+    assert_exit(
+        &produce(cluster, "copy --input json", input),
+        1,
+        "the batch that starts at line 2",
+    );
+}
+
+#[test]
 fn hint_resumes_at_the_start_of_the_invalid_event() {
     let cluster = &start();
     let indented = "{\n\"value\": 1\n}\n{\n\"vaule\": 2\n}\n";

@@ -55,7 +55,7 @@ impl fmt::Display for Warning {
                 formatter,
                 "line {line}, from partition {partition}, is published after a newer event with its \
                  key from partition {previous_partition}, so compaction would keep the older value; \
-                 sort the input with: jq -s 'sort_by(.timestamp_ms)'"
+                 sort the events by time; if they are one per line, use jq -s 'sort_by(.timestamp_ms)'"
             ),
         }
     }

@@ -102,46 +102,56 @@ pub(super) fn check_options(produce: &Produce) -> Result<(), Failure> {
     Err(Failure::usage("--key and --key-separator cannot be used with this --input").hint(hint))
 }
 
-pub(super) fn read(produce: &Produce, encoders: Encoders) -> Records<'_> {
+/// Reads standard input. `needs_keys` is set for a compacted topic.
+pub(super) fn read(produce: &Produce, encoders: Encoders, needs_keys: bool) -> Records<'_> {
     let stdin = BufReader::with_capacity(1 << 16, tokio::io::stdin());
+    let headers = produce.headers.iter().map(|(key, value)| Header::new(key, value.clone()));
+    let pipeline = Pipeline { headers: headers.collect(), encoders, needs_keys, index: 0 };
+    let encoders = &pipeline.encoders;
     match produce.input {
-        Input::Lines => records(LineReader::new(stdin, produce), produce, encoders),
-        Input::Json => records(JsonReader::new(stdin, encoders.chosen()), produce, encoders),
+        Input::Lines => records(LineReader::new(stdin, produce), pipeline),
+        Input::Json => records(JsonReader::new(stdin, encoders.chosen()), pipeline),
         Input::Csv => {
-            records(CsvReader::new(stdin, &produce.csv, encoders.value.clone()), produce, encoders)
+            records(CsvReader::new(stdin, &produce.csv, encoders.value.clone()), pipeline)
         }
     }
 }
 
-fn records<'a>(reader: impl Reader + 'a, produce: &Produce, encoders: Encoders) -> Records<'a> {
-    let headers = produce.headers.iter().map(|(key, value)| Header::new(key, value.clone()));
-    let pipeline = Box::new(Pipeline { reader, headers: headers.collect(), encoders, index: 0 });
+fn records<'a>(reader: impl Reader + 'a, pipeline: Pipeline) -> Records<'a> {
     // The stream holds the unfinished read, so a caller may cancel `next` without losing input.
-    let records = stream::unfold(Some(pipeline), |pipeline| async move {
-        let mut pipeline = pipeline?;
-        let (position, record) = pipeline.next().await?;
-        let rest = record.is_ok().then_some(pipeline);
+    let records = stream::unfold(Some(Box::new((reader, pipeline))), |state| async move {
+        let mut state = state?;
+        let (reader, pipeline) = &mut *state;
+        let (position, record) = pipeline.next(reader).await?;
+        let rest = record.is_ok().then_some(state);
         Some(((position, record), rest))
     });
     records.fuse().boxed_local()
 }
 
 /// The steps that all formats share.
-struct Pipeline<R> {
-    reader: R,
+struct Pipeline {
     /// Added to every record.
     headers: Vec<Header>,
     encoders: Encoders,
+    needs_keys: bool,
     index: u64,
 }
 
-impl<R: Reader> Pipeline<R> {
-    async fn next(&mut self) -> Option<(InputPosition, Result<Record, Failure>)> {
-        let entry = self.reader.next().await.transpose()?;
-        let (line, resume) = self.reader.position();
+impl Pipeline {
+    async fn next(
+        &mut self,
+        reader: &mut impl Reader,
+    ) -> Option<(InputPosition, Result<Record, Failure>)> {
+        let entry = reader.next().await.transpose()?;
+        let (line, resume) = reader.position();
         let position = InputPosition { index: self.index, line, resume };
         self.index += 1;
         let record = match entry {
+            // The broker would reject its whole batch, after accepting later ones.
+            Ok(entry) if self.needs_keys && entry.record.key.is_none() => Err(Failure::error(
+                format!("line {line} has no key, which a compacted topic requires"),
+            )),
             Ok(mut entry) => {
                 entry.record.headers.extend_from_slice(&self.headers);
                 self.encoders.encode(line, entry).await

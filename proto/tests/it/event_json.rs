@@ -138,7 +138,7 @@ fn warnings(lines: &[String]) -> Vec<Warning> {
     let mut parser = Parser::new(ChosenSchemas::default());
     parser.push(lines.join("\n").as_bytes());
     parser.finish();
-    while parser.next_event().unwrap().is_some() {}
+    while parser.next_event().expect("the input is valid").is_some() {}
     parser.warnings().to_vec()
 }
 

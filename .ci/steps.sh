@@ -33,12 +33,13 @@ full_tier=(
 # The first four install tools that the fault runs share, so the tier waits for them before those.
 lanes=(
     '+build samples libraries objectstorage storeddata console http packages archive compose'
+    # These take less time than the build. In an idle lane they would starve, and then run alone.
+    '+tools clippy doc'
     '+upgrade kafkacopy kafkadiff'
     '+upgrade +storeddata schemasuites stores kafkasuites'
 )
 # These lanes run at the lowest priority, so none of their steps may have a deadline.
 idle_lanes=(
-    '+tools clippy doc'
     '+tools scripts typescript deny advisories patch cross +build instructions tutorialbuild asan'
 )
 

@@ -1,7 +1,7 @@
 //! The body of the batch codec's fuzz target, shared with the test that replays its corpus.
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchLimits, BatchView, ValidateDepth, validate};
+use highwater_wire::batch::{BatchLimits, BatchView, ValidateDepth, validate};
 
 /// Panics if the codec accepts a batch that it then cannot read. The input is tried as it is, and
 /// again with a corrected length, magic byte and checksum.

@@ -7,7 +7,7 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use highwater_proto::batch::{
+use highwater_wire::batch::{
     BatchBuilder, BatchLimits, BatchView, Compression, ValidateDepth, stamped_prefix, validate,
 };
 

@@ -7,7 +7,7 @@ use std::fmt;
 use std::io::{self, IsTerminal, Write};
 
 use highwater_broker::config::{Config, LogFormat};
-use highwater_proto::escape;
+use highwater_wire::escape;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;

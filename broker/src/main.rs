@@ -14,7 +14,7 @@ use std::time::Duration;
 use clap::Parser;
 use highwater_broker::config::{Command, CommandLine, Config, ConfigCommand};
 use highwater_broker::{Broker, StartError, certificate_warnings, open_files, service_manager};
-use highwater_proto::escape;
+use highwater_wire::escape;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 #[global_allocator]

@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use highwater_proto::permission::{KIND_MAX_HEADER, ResourceType};
-use highwater_proto::{quota_mask, v1};
+use highwater_wire::permission::{KIND_MAX_HEADER, ResourceType};
+use highwater_wire::{quota_mask, v1};
 use tonic::metadata::AsciiMetadataValue;
 
 use crate::admin::Admin;

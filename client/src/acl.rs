@@ -6,8 +6,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use highwater_proto::permission::ResourceType;
-use highwater_proto::v1;
+use highwater_wire::permission::ResourceType;
+use highwater_wire::v1;
 use tonic::Code;
 
 use crate::access::Right;

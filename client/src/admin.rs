@@ -7,11 +7,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::admin_socket::NETWORK_ADDRESSES_KEY;
-use highwater_proto::deletion::{DELETION_KEY, Deletion};
-use highwater_proto::isolation::Isolation;
-use highwater_proto::v1;
-use highwater_proto::v1::topic_service_plan_request::Change;
+use highwater_wire::admin_socket::NETWORK_ADDRESSES_KEY;
+use highwater_wire::deletion::{DELETION_KEY, Deletion};
+use highwater_wire::isolation::Isolation;
+use highwater_wire::v1;
+use highwater_wire::v1::topic_service_plan_request::Change;
 use tonic::Code;
 use tonic::metadata::AsciiMetadataValue;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use highwater_proto::v1;
-use highwater_proto::v1::audit_service_client::AuditServiceClient;
+use highwater_wire::v1;
+use highwater_wire::v1::audit_service_client::AuditServiceClient;
 
 use crate::admin::Admin;
 use crate::connections::GuardedChannel;

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use highwater_proto::isolation::Isolation;
-use highwater_proto::v1;
+use highwater_wire::isolation::Isolation;
+use highwater_wire::v1;
 use tonic::Code;
 
 use crate::admin::Admin;

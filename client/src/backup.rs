@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::admin::Admin;
 use crate::error::AdminError;

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 #[doc(hidden)]
-pub use highwater_proto::balance::describe_reason;
-use highwater_proto::v1;
-pub use highwater_proto::v1::{
+pub use highwater_wire::balance::describe_reason;
+use highwater_wire::v1;
+pub use highwater_wire::v1::{
     CancelMovesResponse as CancelledMoves, GetBalanceResponse as Balance, MoveProgress, MoveReason,
     MoveTotal, NodeCondition,
 };

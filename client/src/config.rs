@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use highwater_proto::{pem, typed};
+use highwater_wire::{pem, typed};
 use tokio::time::Instant;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
@@ -354,7 +354,7 @@ fn concatenate(blocks: &[pem::Block]) -> String {
 /// Reads a file. If that fails, retries with the path normalized, for example with `~` expanded.
 fn read_file(path: &Path) -> Result<Vec<u8>, ConnectError> {
     let read =
-        |path: &Path| std::fs::File::open(path).and_then(highwater_proto::bounded::read_config);
+        |path: &Path| std::fs::File::open(path).and_then(highwater_wire::bounded::read_config);
     read(path).or_else(|error| {
         let home = std::env::var_os("HOME");
         let expanded = path.to_str().and_then(|text| typed::path(text, home.as_deref()).ok());

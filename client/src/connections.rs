@@ -18,14 +18,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use highwater_proto::admin_socket::parse_node_address;
-use highwater_proto::v1;
-use highwater_proto::v1::ask_service_client::AskServiceClient;
-use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
-use highwater_proto::v1::group_service_client::GroupServiceClient;
-use highwater_proto::v1::registry_service_client::RegistryServiceClient;
-use highwater_proto::v1::share_group_service_client::ShareGroupServiceClient;
 use highwater_transport::grpc;
+use highwater_wire::admin_socket::parse_node_address;
+use highwater_wire::v1;
+use highwater_wire::v1::ask_service_client::AskServiceClient;
+use highwater_wire::v1::cluster_service_client::ClusterServiceClient;
+use highwater_wire::v1::group_service_client::GroupServiceClient;
+use highwater_wire::v1::registry_service_client::RegistryServiceClient;
+use highwater_wire::v1::share_group_service_client::ShareGroupServiceClient;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::mpsc;
@@ -51,7 +51,7 @@ const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// The HTTP/2 receive window of one connection.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// The largest message in either direction.
-pub(crate) const MESSAGE_BYTES_MAX: usize = highwater_proto::batch::LARGE_MESSAGE_BYTES_MAX;
+pub(crate) const MESSAGE_BYTES_MAX: usize = highwater_wire::batch::LARGE_MESSAGE_BYTES_MAX;
 /// The largest HTTP/2 frame accepted. A typical batch fits in one and needs no reassembly.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
 /// Caps the TCP connect timeout, to leave time for other addresses.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use highwater_proto::typed;
+use highwater_wire::typed;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::codegen::http::HeaderValue;
@@ -41,7 +41,7 @@ impl Credentials {
             Self::Key(key) => ("API key", format!("Bearer {}", typed::value(key))),
             Self::KeyFile(path) => {
                 let text =
-                    std::fs::File::open(path).and_then(highwater_proto::bounded::read_config_text);
+                    std::fs::File::open(path).and_then(highwater_wire::bounded::read_config_text);
                 let text = text.map_err(|error| ConnectError::InvalidOption {
                     what: "API key file",
                     value: path.display().to_string(),

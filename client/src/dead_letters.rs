@@ -17,8 +17,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use highwater_proto::dead_letter;
-use highwater_proto::v1::{self, DeadLetterAction};
+use highwater_wire::dead_letter;
+use highwater_wire::v1::{self, DeadLetterAction};
 use tonic::Code;
 
 use crate::admin::Admin;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use highwater_proto::v1;
-pub use highwater_proto::v1::SideEffect;
-use highwater_proto::v1::dry_run_change::Request;
+use highwater_wire::v1;
+pub use highwater_wire::v1::SideEffect;
+use highwater_wire::v1::dry_run_change::Request;
 use prost::Message;
 
 use crate::access::{Auth, Quota, Right};

@@ -1,8 +1,8 @@
 //! Leader epoch lookups, by which a reader detects that `cluster recover` truncated a log.
 
-use highwater_proto::epochs::{last_before_recovery, truncated_to};
-use highwater_proto::v1;
-use highwater_proto::v1::find_epoch_request::Target;
+use highwater_wire::epochs::{last_before_recovery, truncated_to};
+use highwater_wire::v1;
+use highwater_wire::v1::find_epoch_request::Target;
 
 use crate::admin::Admin;
 use crate::error::AdminError;

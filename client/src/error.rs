@@ -10,8 +10,8 @@ pub mod reason;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::batch::BatchError;
-use highwater_proto::v1;
+use highwater_wire::batch::BatchError;
+use highwater_wire::v1;
 use tonic::Code;
 use tonic_types::StatusExt;
 

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 #[doc(hidden)]
-pub use highwater_proto::deletion::{DESTRUCTIVE_QUEUE_KEYS, DESTRUCTIVE_TOPIC_KEYS};
-use highwater_proto::v1;
-use highwater_proto::v1::loss_service_preview_request::Change as ConsumerChange;
-use highwater_proto::v1::preview_loss_request::Change as WireChange;
+pub use highwater_wire::deletion::{DESTRUCTIVE_QUEUE_KEYS, DESTRUCTIVE_TOPIC_KEYS};
+use highwater_wire::v1;
+use highwater_wire::v1::loss_service_preview_request::Change as ConsumerChange;
+use highwater_wire::v1::preview_loss_request::Change as WireChange;
 #[doc(hidden)]
-pub use highwater_proto::views::inspection::is_risk;
-pub use highwater_proto::views::inspection::{Attention, Finding, LossPreview};
+pub use highwater_wire::views::inspection::is_risk;
+pub use highwater_wire::views::inspection::{Attention, Finding, LossPreview};
 
 use crate::admin::Admin;
 use crate::error::AdminError;

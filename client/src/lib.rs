@@ -148,14 +148,14 @@ pub use group::{
     GroupListing, GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow,
     PendingOffset, TransactionalEvents,
 };
-/// Shared with `broker-cli`, which does not depend on `highwater-proto`.
+/// Shared with `broker-cli`, which does not depend on `highwater-wire`.
 #[doc(hidden)]
-pub use highwater_proto::batch::{LARGE_BATCH_BYTES_MAX, LARGE_RECORD_BYTES_MAX};
-pub use highwater_proto::deletion::Deletion;
-pub use highwater_proto::isolation::Isolation;
-/// Shared with `broker-cli`, which does not depend on `highwater-proto`.
+pub use highwater_wire::batch::{LARGE_BATCH_BYTES_MAX, LARGE_RECORD_BYTES_MAX};
+pub use highwater_wire::deletion::Deletion;
+pub use highwater_wire::isolation::Isolation;
+/// Shared with `broker-cli`, which does not depend on `highwater-wire`.
 #[doc(hidden)]
-pub use highwater_proto::{
+pub use highwater_wire::{
     bounded, duration, escape, event_json, pem, quantity, timestamp, topic_patterns, typed, views,
 };
 pub use operate::{

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Code;
@@ -561,7 +561,7 @@ fn merge_view(
         };
     }
     let record_bytes_max = match topic.record_bytes_max {
-        0 => highwater_proto::batch::RECORD_BYTES_MAX,
+        0 => highwater_wire::batch::RECORD_BYTES_MAX,
         bytes => bytes as usize,
     };
     TopicView { generation, id: topic.id, record_bytes_max, leaders }

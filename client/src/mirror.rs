@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::v1;
-pub use highwater_proto::views::mirror::{
+use highwater_wire::v1;
+pub use highwater_wire::views::mirror::{
     Mirror, MirrorFinding, MirrorProblem, MirrorVerification, MirroredPartition, MirroredTopic,
 };
 

@@ -1,7 +1,7 @@
 //! The [`Admin`] calls for operators: safety checks before maintenance, changes of the replication
 //! factor, upgrades, and recovery after the loss of a quorum.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::admin::Admin;
 use crate::error::AdminError;

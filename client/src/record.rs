@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-pub use highwater_proto::batch::Compression;
-use highwater_proto::batch::RecordView;
-use highwater_proto::v1;
+pub use highwater_wire::batch::Compression;
+use highwater_wire::batch::RecordView;
+use highwater_wire::v1;
 
 /// A key-value attribute of an event. Keys may repeat, and their order is preserved.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

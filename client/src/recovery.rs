@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tonic::Code;
 
 use crate::admin::Admin;

@@ -7,7 +7,7 @@ mod owner;
 use std::ops::Range;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use serde::Serialize;
 
 pub use self::owner::{TakeOverPlan, UnusedObjects};

@@ -6,10 +6,10 @@ use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchView;
-use highwater_proto::v1;
-use highwater_proto::v1::new_schedule::Time;
-use highwater_proto::views::schedule::{ScheduleDetailView, ScheduleView, ScheduledEventView};
+use highwater_wire::batch::BatchView;
+use highwater_wire::v1;
+use highwater_wire::v1::new_schedule::Time;
+use highwater_wire::views::schedule::{ScheduleDetailView, ScheduleView, ScheduledEventView};
 use prost::Message;
 use tonic::Code;
 
@@ -117,7 +117,7 @@ impl ScheduleState {
 
     /// The name that `Display` prints, such as `scheduled`.
     pub fn as_str(self) -> &'static str {
-        highwater_proto::schedule::state_name(self.to_wire())
+        highwater_wire::schedule::state_name(self.to_wire())
     }
 
     fn to_wire(self) -> v1::ScheduleState {

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{
+use highwater_transport::any_message::AnyMessage;
+use highwater_wire::batch::{
     BatchBuilder, BatchHeader, BatchLimits, BatchView, Compression, HEADER_BYTES,
     without_transaction,
 };
-use highwater_proto::isolation::Isolation;
-use highwater_proto::v1;
-use highwater_transport::any_message::AnyMessage;
+use highwater_wire::isolation::Isolation;
+use highwater_wire::v1;
 use tonic::Code;
 
 use crate::admin::Admin;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::admin::Admin;
 use crate::error::AdminError;

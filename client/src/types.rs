@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use highwater_proto::deletion::Deletion;
-use highwater_proto::v1;
+use highwater_wire::deletion::Deletion;
+use highwater_wire::v1;
 
 use crate::error::AdminError;
 use crate::record::{Event, Header};

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::deletion::WARNING_KEY;
-use highwater_proto::isolation::Isolation;
 use highwater_transport::any_message::{AnyMessage, RawCodec};
+use highwater_wire::deletion::WARNING_KEY;
+use highwater_wire::isolation::Isolation;
 use prost::Message;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;

@@ -4,55 +4,12 @@
 //! Also contains the input parsers and JSON views that the broker and its clients share. This crate
 //! opens no sockets or files, and holds no broker or client state.
 
-pub mod admin_socket;
-#[doc(hidden)]
-pub mod balance;
-pub mod batch;
-pub mod bounded;
-pub mod client_id;
-#[doc(hidden)]
-pub mod cloud_event;
-pub mod conditions;
-mod convert;
-pub mod coverage;
-pub mod dead_letter;
-pub mod deletion;
-#[doc(hidden)]
-pub mod duration;
-pub mod epochs;
-#[doc(hidden)]
-pub mod escape;
-#[doc(hidden)]
-pub mod event_json;
-pub mod isolation;
-pub mod media_type;
-mod mirror;
-pub mod partitioner;
-pub mod pem;
-pub mod permission;
-pub mod pubsub;
-#[doc(hidden)]
-pub mod quantity;
-pub mod queue;
-pub mod quota_mask;
-mod remote;
-pub mod responder;
-pub mod schedule;
-pub mod schema;
-pub mod stall;
-#[doc(hidden)]
-pub mod timestamp;
-#[doc(hidden)]
-pub mod topic_patterns;
-pub mod transaction;
-pub mod typed;
-pub mod views;
+// Only the gRPC stubs are compiled here, so that the broker and the client can build without them.
 
 #[cfg(feature = "transport")]
 pub use highwater_transport::{grpc, tasks};
+pub use highwater_wire::*;
 
-/// The generated code refers to other packages by relative path, so the modules nest as the
-/// packages do.
 #[allow(
     missing_docs,
     unreachable_pub,
@@ -62,24 +19,28 @@ pub use highwater_transport::{grpc, tasks};
 )]
 mod generated {
     pub mod v1 {
+        pub use highwater_wire::v1::*;
         include!("generated/highwater.v1.rs");
     }
     pub mod internal {
-        pub mod v1 {
-            include!("generated/highwater.internal.v1.rs");
-        }
+        pub use highwater_wire::internal::*;
+        include!("generated/highwater.internal.v1.rs");
     }
     pub mod pubsub {
-        pub mod v1 {
-            include!("generated/highwater.pubsub.v1.rs");
-        }
+        pub use highwater_wire::pubsub::v1::*;
+        include!("generated/highwater.pubsub.v1.rs");
     }
 }
 
-/// Messages and services between nodes, package `highwater.internal.v1`.
-pub use generated::internal::v1 as internal;
+/// Messages and clients between nodes, package `highwater.internal.v1`.
+pub use generated::internal;
 /// Client-facing messages and services, package `highwater.v1`.
 pub use generated::v1;
 
-/// The encoded `FileDescriptorSet` of the client-facing packages, for gRPC reflection.
-pub const PUBLIC_DESCRIPTORS: &[u8] = include_bytes!("generated/public_descriptors.bin");
+/// The publish/subscribe API, which any node serves completely.
+///
+/// Its types are `#[non_exhaustive]`: start from a constructor or from `Default`, and assign fields.
+pub mod pubsub {
+    /// Messages and the service of package `highwater.pubsub.v1`.
+    pub use crate::generated::pubsub as v1;
+}

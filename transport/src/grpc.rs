@@ -481,7 +481,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::v1::{self, produce_stream_request::Message as Kind};
+    use highwater_wire::v1::{self, produce_stream_request::Message as Kind};
 
     use super::*;
 

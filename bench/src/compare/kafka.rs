@@ -11,7 +11,7 @@ use anyhow::{Context, bail, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use highwater_proto::batch::{BatchBuilder, BatchHeader, BatchView, Compression, HEADER_BYTES};
+use highwater_wire::batch::{BatchBuilder, BatchHeader, BatchView, Compression, HEADER_BYTES};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};

@@ -11,7 +11,7 @@ mod queue;
 mod schema;
 mod transaction;
 
-use highwater_proto::batch::BatchError;
+use highwater_wire::batch::BatchError;
 
 pub use self::argument::Argument;
 pub use self::capacity::CapacityLimit;

@@ -2,8 +2,8 @@
 //! idempotency key (ADR 68). Fingerprints are stored, so their input must never change.
 
 use bytes::Buf;
-use highwater_proto::v1;
-use highwater_proto::v1::new_schedule::Time;
+use highwater_wire::v1;
+use highwater_wire::v1::new_schedule::Time;
 use ring::digest::{Context, SHA256};
 
 /// Headers that differ between the attempts of one request.

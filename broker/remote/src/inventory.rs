@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use highwater_proto::epochs::may_span_recovery;
+use highwater_wire::epochs::may_span_recovery;
 
 use crate::format::{FormatError, Kind, ListedObject, Manifest, Name, ObjectIndex};
 use crate::{ErrorKind, Store, StoreError};

@@ -28,8 +28,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use highwater_proto::batch::BATCH_BYTES_MAX;
-use highwater_proto::typed::excerpt;
+use highwater_wire::batch::BATCH_BYTES_MAX;
+use highwater_wire::typed::excerpt;
 use litemap::LiteMap;
 
 use crate::cluster::{BalancePolicy, ConfirmationPolicy, NodeConfig, NodeId, WORKERS_MAX};

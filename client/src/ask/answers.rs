@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures::{Stream, StreamExt};
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tonic::Streaming;
 use v1::ask_all_response::Message;
 

@@ -1,6 +1,6 @@
 //! The errors of requests to services.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::error::{Refusal, reason};
 

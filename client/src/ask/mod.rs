@@ -54,7 +54,7 @@ mod responder;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::Request;

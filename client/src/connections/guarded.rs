@@ -10,10 +10,10 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use highwater_proto::admin_socket::TARGET_NODE_KEY;
-use highwater_proto::isolation::{self, Isolation};
-use highwater_proto::responder::{EXPECTED_CLUSTER_HEADER, FORWARDER_HEADER};
-use highwater_proto::{client_id, transaction};
+use highwater_wire::admin_socket::TARGET_NODE_KEY;
+use highwater_wire::isolation::{self, Isolation};
+use highwater_wire::responder::{EXPECTED_CLUSTER_HEADER, FORWARDER_HEADER};
+use highwater_wire::{client_id, transaction};
 use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};

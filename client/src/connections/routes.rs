@@ -16,8 +16,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use highwater_proto::responder::{self, ANY_CLUSTER, RESPONDER_HEADER};
-use highwater_proto::v1;
+use highwater_wire::responder::{self, ANY_CLUSTER, RESPONDER_HEADER};
+use highwater_wire::v1;
 use parking_lot::Mutex;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_proto::responder::RESPONDER_HEADER;
 use highwater_transport::any_message::AnyMessage;
+use highwater_wire::responder::RESPONDER_HEADER;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::epochs::may_span_recovery;
-use highwater_proto::v1;
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::epochs::may_span_recovery;
+use highwater_wire::v1;
 use tokio::time::Instant;
 
 use crate::config::Backoff;
@@ -185,7 +185,7 @@ pub(crate) struct Gap {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use highwater_proto::batch::{BatchBuilder, Compression, stamped_prefix};
+    use highwater_wire::batch::{BatchBuilder, Compression, stamped_prefix};
 
     use crate::env::Env;
 

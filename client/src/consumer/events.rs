@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::Stream;
-use highwater_proto::batch::{BatchError, BatchView, RecordView, Records};
+use highwater_wire::batch::{BatchError, BatchView, RecordView, Records};
 use tokio::sync::mpsc;
 
 use crate::consumer::queue::{BufferedBytes, Chunk, Command, Item, ReadState, ReadStates, Seek};

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::isolation::Isolation;
-use highwater_proto::v1;
+use highwater_wire::isolation::Isolation;
+use highwater_wire::v1;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tonic::Code;

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use futures::StreamExt;
-use highwater_proto::isolation::Isolation;
-use highwater_proto::v1;
-use highwater_proto::v1::subscribe_request::Message as Request;
-use highwater_proto::v1::subscribe_response::Message as Response;
 use highwater_transport::grpc;
+use highwater_wire::isolation::Isolation;
+use highwater_wire::v1;
+use highwater_wire::v1::subscribe_request::Message as Request;
+use highwater_wire::v1::subscribe_response::Message as Response;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;

@@ -1,7 +1,7 @@
 //! CloudEvents attributes and their header names in the Kafka protocol binding.
 
-use highwater_proto::cloud_event::{self, conform};
-use highwater_proto::timestamp::rfc3339;
+use highwater_wire::cloud_event::{self, conform};
+use highwater_wire::timestamp::rfc3339;
 
 use super::{TraceContext, trace};
 use crate::record::Header;

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use base64::{Engine, alphabet};
 use bytes::Bytes;
-use highwater_proto::media_type;
+use highwater_wire::media_type;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 

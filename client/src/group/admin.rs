@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use futures::stream::{StreamExt, TryStreamExt};
-use highwater_proto::isolation::Isolation;
-use highwater_proto::v1;
+use highwater_wire::isolation::Isolation;
+use highwater_wire::v1;
 use tokio::time::{Instant, timeout_at};
 
 use super::pending::GroupHold;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tonic::Code;
 
 use super::membership::{DeliveryId, Membership, OffsetError, PreparedOffset};

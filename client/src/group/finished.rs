@@ -11,8 +11,8 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use futures::StreamExt;
-use highwater_proto::isolation::Isolation;
-use highwater_proto::v1;
+use highwater_wire::isolation::Isolation;
+use highwater_wire::v1;
 use prost::Message;
 use tokio::time::{sleep_until, timeout_at};
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::consumer::ConsumerBuilder;
 use crate::error::{ConsumeError, reason};

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use highwater_proto::coverage::{COVERAGE_KEY, Coverage};
-use highwater_proto::v1;
+use highwater_wire::coverage::{COVERAGE_KEY, Coverage};
+use highwater_wire::v1;
 use tonic::Code;
 
 use super::types::GroupListing;

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 

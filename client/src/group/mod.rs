@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
-use highwater_proto::isolation::Isolation;
+use highwater_wire::isolation::Isolation;
 use tokio::sync::{oneshot, watch};
 
 use crate::breaker::BreakerState;

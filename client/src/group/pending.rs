@@ -1,6 +1,6 @@
 //! The open transactions that a consumer group waits for.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tonic::Code;
 
 use super::admin::ByPartition;

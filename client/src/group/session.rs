@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
-use highwater_proto::v1;
-use highwater_proto::v1::join_request::Message as Request;
-use highwater_proto::v1::join_response::Message as Response;
+use highwater_wire::v1;
+use highwater_wire::v1::join_request::Message as Request;
+use highwater_wire::v1::join_response::Message as Response;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;

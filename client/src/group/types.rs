@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use highwater_proto::{stall, v1};
+use highwater_wire::{stall, v1};
 
 use crate::backlog::Backlog;
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::batch::{BATCH_BYTES_MAX, BatchBuilder, BatchError, BatchLimits, Compression};
+use highwater_wire::batch::{BATCH_BYTES_MAX, BatchBuilder, BatchError, BatchLimits, Compression};
 use tokio::time::Instant;
 
 use crate::producer::completion::{Completion, Ticket};

@@ -1,7 +1,7 @@
 //! The public interface of conditional publishing and atomic batches. `conditional_writer` sends
 //! them.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::conditional_writer::ConditionalWriter;
 use super::terms::Conditions;

@@ -9,8 +9,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use highwater_proto::conditions::check_name;
-use highwater_proto::v1;
+use highwater_wire::conditions::check_name;
+use highwater_wire::v1;
 use parking_lot::Mutex;
 use tonic::Code;
 

@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Code;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::batch::{BatchBuilder, BatchError, BatchLimits};
+use highwater_wire::batch::{BatchBuilder, BatchError, BatchLimits};
 
 use super::completion::{BatchAck, Completion, Ticket};
 use super::held_records::{HeldRecord, HeldRecords};

@@ -47,7 +47,7 @@ pub(crate) use transactional::TopicWriter;
 /// The minimum of `batch_bytes_max`. A lower value would put every record in its own batch.
 const BATCH_BYTES_MIN: usize = 1 << 10;
 /// The maximum of `batch_bytes_max`: the brokers' limit, minus room for a header.
-const BATCH_BYTES_MAX: usize = highwater_proto::batch::BATCH_BYTES_MAX - (4 << 10);
+const BATCH_BYTES_MAX: usize = highwater_wire::batch::BATCH_BYTES_MAX - (4 << 10);
 
 /// Configures a [`Producer`]; created by [`Client::producer`].
 #[derive(Clone, Debug)]

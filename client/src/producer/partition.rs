@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchError, restamp_producer, sequence_add};
+use highwater_wire::batch::{BatchError, restamp_producer, sequence_add};
 use tokio::time::Instant;
 use tonic::Code;
 

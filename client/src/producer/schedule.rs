@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use highwater_proto::partitioner::partition_for_key;
-use highwater_proto::schedule::generated_id;
-use highwater_proto::v1;
-use highwater_proto::v1::new_schedule::Time;
+use highwater_wire::partitioner::partition_for_key;
+use highwater_wire::schedule::generated_id;
+use highwater_wire::v1;
+use highwater_wire::v1::new_schedule::Time;
 use tonic::Code;
 
 use super::{Producer, encode};

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use highwater_proto::batch::BatchBuilder;
-use highwater_proto::partitioner::partition_for_key;
+use highwater_wire::batch::BatchBuilder;
+use highwater_wire::partitioner::partition_for_key;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 use tokio::time::Instant;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use highwater_proto::v1;
-use highwater_proto::v1::conditional_stream_request::Message as Request;
-use highwater_proto::v1::produce_stream_response::Message as Response;
 use highwater_transport::grpc;
+use highwater_wire::v1;
+use highwater_wire::v1::conditional_stream_request::Message as Request;
+use highwater_wire::v1::produce_stream_response::Message as Response;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures::TryFutureExt;
-use highwater_proto::queue::matches_search;
-use highwater_proto::v1;
+use highwater_wire::queue::matches_search;
+use highwater_wire::v1;
 use tonic::Code;
 
 use super::error::topic_deleted;

@@ -1,7 +1,7 @@
 //! The [`Admin`] calls that search and purge a queue's backlog.
 
 use bytes::Bytes;
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::types::UnfinishedMessage;
 use crate::admin::Admin;

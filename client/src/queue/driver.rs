@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::queue::isolation_window;
-use highwater_proto::v1;
-use highwater_proto::v1::work_request::Message as Request;
-use highwater_proto::v1::work_response::Message as Response;
+use highwater_wire::queue::isolation_window;
+use highwater_wire::v1;
+use highwater_wire::v1::work_request::Message as Request;
+use highwater_wire::v1::work_response::Message as Response;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Code;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::admin::{definition, update_request};
 use super::types::Queue;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1::{self, SettleAction};
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1::{self, SettleAction};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;

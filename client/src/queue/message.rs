@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use highwater_proto::v1::SettleAction;
+use highwater_wire::v1::SettleAction;
 use tokio::sync::{mpsc, oneshot};
 
 use super::driver::{Command, Received};

@@ -46,7 +46,7 @@ mod types;
 
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::admin::MessagePage;

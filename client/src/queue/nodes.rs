@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1;
-use highwater_proto::v1::work_request::Message as Request;
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1;
+use highwater_wire::v1::work_request::Message as Request;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 

@@ -1,6 +1,6 @@
 //! The arguments of the calls that manage queues.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::types::MessageState;
 use crate::types::Start;
@@ -91,7 +91,7 @@ pub struct MessageSelection(pub(super) v1::QueueSelection);
 
 impl MessageSelection {
     /// The most offsets in one selection.
-    pub const OFFSETS_MAX: usize = highwater_proto::queue::RECEIPTS_MAX;
+    pub const OFFSETS_MAX: usize = highwater_wire::queue::RECEIPTS_MAX;
 
     /// Selects every stuck message.
     pub fn all_stuck() -> Self {

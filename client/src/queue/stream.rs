@@ -3,10 +3,10 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use highwater_proto::v1;
-use highwater_proto::v1::work_request::Message as Request;
-use highwater_proto::v1::work_response::Message as Response;
 use highwater_transport::grpc;
+use highwater_wire::v1;
+use highwater_wire::v1::work_request::Message as Request;
+use highwater_wire::v1::work_response::Message as Response;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
-pub use highwater_proto::queue::QueueCounts;
-use highwater_proto::queue::{message_state_name, state_name};
-use highwater_proto::v1;
+pub use highwater_wire::queue::QueueCounts;
+use highwater_wire::queue::{message_state_name, state_name};
+use highwater_wire::v1;
 
 /// A queue's definition.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::watch;
 use tonic::Streaming;
 

@@ -6,7 +6,7 @@ mod registration;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::admin::Admin;
 use crate::client::Client;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use highwater_proto::schedule::describe_recurrence;
-use highwater_proto::v1::{self, recurrence::Rule};
+use highwater_wire::schedule::describe_recurrence;
+use highwater_wire::v1::{self, recurrence::Rule};
 
 /// When a schedule recurs. The brokers validate it.
 ///

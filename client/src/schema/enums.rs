@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 /// Defines an enum whose variants have a name in the REST API and a value on the wire.
 macro_rules! named_enum {

@@ -43,7 +43,7 @@ mod used_ids;
 pub(crate) use cache::PrefixCache;
 pub use enums::{Compatibility, Mode, SchemaType};
 pub use event_schema::{EventSchema, SchemaImport};
-pub use highwater_proto::schema::{
+pub use highwater_wire::schema::{
     Framed, Guid, KEY_SCHEMA_HEADER, LATEST_VERSION, SchemaKey, VALUE_SCHEMA_HEADER,
 };
 pub(crate) use publish::Framing;

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use highwater_proto::schema::SchemaKey;
+use highwater_wire::schema::SchemaKey;
 use prost::Message;
 use prost_types::FileDescriptorProto;
 

@@ -1,9 +1,9 @@
 //! [`Schemas`]: the calls of the schema registry.
 
-use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
-use highwater_proto::v1;
-use highwater_proto::v1::schema_service_get_schema_request::Key;
-use highwater_proto::v1::schema_service_list_versions_request::Filter;
+use highwater_wire::schema::{LATEST_VERSION, SchemaKey};
+use highwater_wire::v1;
+use highwater_wire::v1::schema_service_get_schema_request::Key;
+use highwater_wire::v1::schema_service_list_versions_request::Filter;
 use tonic::Code;
 
 use super::enums::{Compatibility, Mode};

@@ -1,7 +1,7 @@
 //! Finds the event type of a record that has a schema but no `ce_type`, as records from Confluent's
 //! serializers do.
 
-use highwater_proto::schema::SchemaKey;
+use highwater_wire::schema::SchemaKey;
 
 use super::cache::TopicCache;
 use super::enums::SchemaType;

@@ -1,7 +1,7 @@
 //! The registry's data types, and their conversions from and to the wire.
 
-use highwater_proto::schema::Guid;
-use highwater_proto::v1;
+use highwater_wire::schema::Guid;
+use highwater_wire::v1;
 
 use super::enums::{Compatibility, Mode, SchemaType};
 use crate::error::AdminError;

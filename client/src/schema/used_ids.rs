@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::schema::{Guid, REMOVED_PER_MESSAGE_MAX};
-use highwater_proto::v1;
+use highwater_wire::schema::{Guid, REMOVED_PER_MESSAGE_MAX};
+use highwater_wire::v1;
 
 use super::registry::Schemas;
 use crate::error::AdminError;

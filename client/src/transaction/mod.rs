@@ -10,7 +10,7 @@ mod session;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::transaction::TIMEOUT_MS_DEFAULT;
+use highwater_wire::transaction::TIMEOUT_MS_DEFAULT;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tonic::Code;
 

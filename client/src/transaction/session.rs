@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use parking_lot::Mutex;
 use tonic::Code;
 

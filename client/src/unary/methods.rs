@@ -1,6 +1,6 @@
 //! The unary methods that the client calls, by the type of their request.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::Unary;
 
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn methods_match_the_proto_files() {
-        let files = FileDescriptorSet::decode(highwater_proto::PUBLIC_DESCRIPTORS).unwrap().file;
+        let files = FileDescriptorSet::decode(highwater_wire::PUBLIC_DESCRIPTORS).unwrap().file;
         let mut declared = Vec::new();
         for service in files.iter().flat_map(|file| &file.service) {
             for method in &service.method {

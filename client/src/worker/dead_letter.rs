@@ -3,8 +3,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use highwater_proto::batch::{LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX};
-use highwater_proto::dead_letter;
+use highwater_wire::batch::{LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX};
+use highwater_wire::dead_letter;
 
 use crate::client::Client;
 use crate::error::{AdminError, Refusal, SendError, reason};

@@ -17,8 +17,9 @@ const LONG_FILES: &[(&str, &str)] = &[];
 const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     // A CI tool, in a separate workspace.
     ("scripts/public-api.d", &[]),
-    // For the feature that re-exports the modules of `transport` at their released paths.
-    ("proto", &["transport"]),
+    // For other programs and for tests: no shipped program compiles its stubs.
+    ("proto", &["wire"]),
+    ("proto/wire", &[]),
     // A separate workspace, because it builds a protobuf compiler.
     ("proto/generate", &[]),
     ("platform", &[]),
@@ -26,7 +27,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("transport", &["platform"]),
     (
         "broker",
-        &["broker-server", "broker-core", "platform", "proto", "remote", "schemas", "storage"],
+        &["broker-server", "broker-core", "platform", "remote", "schemas", "storage", "wire"],
     ),
     (
         "broker/server",
@@ -35,23 +36,23 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
             "broker-core",
             "filter",
             "platform",
-            "proto",
             "remote",
             "schemas",
             "storage",
             "transport",
+            "wire",
         ],
     ),
-    ("broker/features", &["broker-core", "filter", "proto", "remote", "schemas", "storage"]),
-    ("broker/core", &["filter", "platform", "proto", "remote", "schemas", "storage", "transport"]),
+    ("broker/features", &["broker-core", "filter", "remote", "schemas", "storage", "wire"]),
+    ("broker/core", &["filter", "platform", "remote", "schemas", "storage", "transport", "wire"]),
     ("broker/filter", &[]),
-    ("broker/remote", &["proto", "transport"]),
+    ("broker/remote", &["transport", "wire"]),
     ("broker/schemas", &[]),
     // Replaces the third-party crate `raft-proto`.
     ("broker/raft/messages", &[]),
     // An empty package in a separate workspace (ADR 96).
     ("broker/raft/protobuf", &[]),
-    ("client", &["derive", "proto", "transport"]),
+    ("client", &["derive", "transport", "wire"]),
     ("client/derive", &[]),
     // For users' tests: the only crate that depends on both the broker and the client.
     ("client/testing", &["broker", "client", "storage"]),
@@ -59,9 +60,9 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("examples", &["client"]),
     ("examples/shop", &["client"]),
     // The micro-benchmarks measure the codec and the log themselves.
-    ("bench", &["client", "platform", "proto", "storage"]),
+    ("bench", &["client", "platform", "storage"]),
     // A separate workspace, because it needs a nightly compiler.
-    ("fuzz", &["proto", "remote", "schemas", "storage"]),
+    ("fuzz", &["remote", "schemas", "storage", "wire"]),
 ];
 
 /// Third-party crates that each workspace crate must not depend on.
@@ -70,7 +71,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("broker/core", &["tonic", "axum"]),
     ("broker/features", &["tonic", "raft", "axum"]),
     ("broker/schemas", &["tonic", "raft", "tokio", "axum"]),
-    ("proto", &["raft", "tokio", "protobuf", "axum"]),
+    ("proto/wire", &["raft", "tokio", "protobuf", "axum"]),
     ("client", &["raft", "protobuf", "axum"]),
     ("cli", &["tonic", "prost", "raft", "protobuf"]),
     ("bench", &["tonic", "prost", "raft", "protobuf"]),
@@ -463,7 +464,7 @@ mod each_rule_detects_a_violation {
             ("broker/core/src/replica/core.rs", "use raft::RawNode;"),
             ("broker/core/src/cluster/metadata.rs", "use raft::prelude::Entry;"),
             ("broker/server/src/rpc/peers/dial.rs", "use crate::cluster::NodeId;"),
-            ("broker/core/src/cluster/node.rs", "use highwater_proto::internal::raft::Message;"),
+            ("broker/core/src/cluster/node.rs", "use highwater_wire::internal::raft::Message;"),
             ("broker/core/src/cluster/node.rs", "// tonic::Status would be wrong here"),
         ];
         for (path, text) in fine {
@@ -482,7 +483,7 @@ mod each_rule_detects_a_violation {
         let manifest = "[dependencies]\nhighwater-broker.workspace = true\n";
         assert_eq!(crate_directions("storage", manifest).len(), 1);
         assert_eq!(crate_directions("storage", "[dependencies]\ntokio = \"1\"\n").len(), 1);
-        assert!(crate_directions("client", "[dependencies]\nhighwater-proto = \"1\"\n").is_empty());
+        assert!(crate_directions("client", "[dependencies]\nhighwater-wire = \"1\"\n").is_empty());
         assert!(
             crate_directions("client", "[dev-dependencies]\nhighwater-broker = \"1\"\n").is_empty()
         );

@@ -1,13 +1,17 @@
-//! Generates `proto/src/generated/` from `proto/protos/`. Run it with
-//! `cargo run --manifest-path proto/generate/Cargo.toml`.
+//! Generates the messages in `proto/wire/src/generated/` and the stubs in `proto/src/generated/` from
+//! `proto/protos/`. Run it with `cargo run --manifest-path proto/generate/Cargo.toml`.
 //!
 //! With `--check` it writes nothing, and fails if the committed files are out of date. It compiles
 //! with protox, so protoc is not needed.
+
+mod stubs;
 
 use std::path::Path;
 use std::process::ExitCode;
 
 use prost::Message;
+
+use crate::stubs::Stubs;
 
 /// The header of each generated Rust file.
 const HEADER: &str = "\
@@ -16,6 +20,13 @@ const HEADER: &str = "\
 
 /// The directories of the packages, below `proto/protos/`.
 const PACKAGES: [&str; 3] = ["highwater/v1", "highwater/internal/v1", "highwater/pubsub/v1"];
+
+/// The package of the messages between nodes.
+const INTERNAL_PACKAGE: &str = "highwater.internal.v1";
+
+/// The directories of the generated files of `highwater-wire` and `highwater-proto`, below `proto/`.
+const WIRE_CRATE: &str = "wire/src/generated";
+const PROTO_CRATE: &str = "src/generated";
 
 /// The package whose messages and enums may all gain fields and values.
 const NON_EXHAUSTIVE_PACKAGE: &str = ".highwater.pubsub.v1";
@@ -105,10 +116,9 @@ fn run(is_check: bool) -> Outcome<bool> {
     let manifest_dir = std::env::var("CARGO_MANIFEST_DIR")?;
     let proto =
         Path::new(&manifest_dir).parent().ok_or("CARGO_MANIFEST_DIR must be proto/generate")?;
-    let committed = proto.join("src/generated");
     let mut is_current = true;
     for (name, contents) in generate(&proto.join("protos"))? {
-        let path = committed.join(&name);
+        let path = proto.join(&name);
         if std::fs::read(&path).is_ok_and(|existing| existing == contents) {
             continue;
         }
@@ -116,7 +126,6 @@ fn run(is_check: bool) -> Outcome<bool> {
             eprintln!("{} is out of date: run proto/generate", path.display());
             is_current = false;
         } else {
-            std::fs::create_dir_all(&committed)?;
             std::fs::write(&path, contents)?;
             println!("wrote {}", path.display());
         }
@@ -124,7 +133,7 @@ fn run(is_check: bool) -> Outcome<bool> {
     Ok(is_current)
 }
 
-/// Returns the name and contents of each generated file.
+/// Returns the path below `proto/` and the contents of each generated file.
 fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     let mut sources = Vec::new();
     for package in PACKAGES {
@@ -137,30 +146,35 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     let descriptors = protox::compile(&sources, [protos])?;
     // For gRPC reflection: only the public API and its imports.
     let mut public = descriptors.clone();
-    public.file.retain(|file| file.package() != "highwater.internal.v1");
+    public.file.retain(|file| file.package() != INTERNAL_PACKAGE);
     let mut files = vec![
         // The full protocol, which tests/it/wire.rs checks for compatibility between versions.
-        ("descriptors.bin".to_owned(), descriptors.encode_to_vec()),
-        ("public_descriptors.bin".to_owned(), public.encode_to_vec()),
+        (format!("{PROTO_CRATE}/descriptors.bin"), descriptors.encode_to_vec()),
+        (format!("{WIRE_CRATE}/public_descriptors.bin"), public.encode_to_vec()),
     ];
     let out = std::env::temp_dir().join(format!("highwater-proto-{}", std::process::id()));
     std::fs::create_dir_all(&out)?;
-    let mut builder = tonic_prost_build::configure().bytes(".").btree_map(".").out_dir(&out);
-    builder = builder.type_attribute(NON_EXHAUSTIVE_PACKAGE, "#[non_exhaustive]");
+    let stubs = Stubs::default();
+    let mut config = prost_build::Config::new();
+    config.bytes(["."]).btree_map(["."]).out_dir(&out).service_generator(Box::new(stubs.clone()));
+    config.type_attribute(NON_EXHAUSTIVE_PACKAGE, "#[non_exhaustive]");
     // Few batches have a status, and all of them are moved on the replication path.
-    builder = builder.boxed(".highwater.internal.v1.PeerBatch.status");
+    config.boxed(".highwater.internal.v1.PeerBatch.status");
     for name in NON_EXHAUSTIVE {
-        builder = builder.type_attribute(format!(".highwater.v1.{name}"), "#[non_exhaustive]");
+        config.type_attribute(format!(".highwater.v1.{name}"), "#[non_exhaustive]");
     }
-    let generated = builder.compile_fds(descriptors);
-    for package in PACKAGES {
-        let name = format!("{}.rs", package.replace('/', "."));
-        let code = std::fs::read_to_string(out.join(&name));
-        files.push((name, format!("{HEADER}\n{}", code?).into_bytes()));
+    config.compile_fds(descriptors)?;
+    for directory in PACKAGES {
+        let package = directory.replace('/', ".");
+        let messages = std::fs::read_to_string(out.join(format!("{package}.rs")))?;
+        for (folder, code) in [(WIRE_CRATE, messages), (PROTO_CRATE, stubs.take(&package))] {
+            files
+                .push((format!("{folder}/{package}.rs"), format!("{HEADER}\n{code}").into_bytes()));
+        }
     }
     std::fs::remove_dir_all(&out)?;
-    generated?;
-    files.push(("checksums.txt".to_owned(), checksums(protos, &sources, &files)?.into_bytes()));
+    let checksums = checksums(protos, &sources, &files)?;
+    files.push((format!("{PROTO_CRATE}/checksums.txt"), checksums.into_bytes()));
     Ok(files)
 }
 
@@ -177,7 +191,7 @@ fn checksums(
         lines.push_str(&format!("{:08x} protos/{source}\n", crc32c::crc32c(&contents)));
     }
     for (name, contents) in generated {
-        lines.push_str(&format!("{:08x} src/generated/{name}\n", crc32c::crc32c(contents)));
+        lines.push_str(&format!("{:08x} {name}\n", crc32c::crc32c(contents)));
     }
     Ok(lines)
 }

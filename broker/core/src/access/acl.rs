@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use highwater_proto::internal::RightImage;
+use highwater_wire::internal::RightImage;
 
 use super::rights::{ANY, CLUSTER, Operation, SUBJECT, TOPIC, is_native_type};
 use super::{GROUP_PREFIX, Resource};

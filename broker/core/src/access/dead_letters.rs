@@ -3,8 +3,8 @@
 //! No request is in progress at that time, so the decision uses the current permissions of the users
 //! who configured the copy, and the groups that they had then.
 
-use highwater_proto::internal::{DeadLetterUsers, StoredPrincipal};
-use highwater_proto::v1::AuthState;
+use highwater_wire::internal::{DeadLetterUsers, StoredPrincipal};
+use highwater_wire::v1::AuthState;
 
 use super::rights::Operation;
 use super::{Access, AuthMethod, Principal, Requester, Resource, Right, USER_PREFIX};

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use highwater_proto::internal::UserImage;
+use highwater_wire::internal::UserImage;
 use parking_lot::Mutex;
 use ring::hmac;
 use ring::rand::SystemRandom;
@@ -84,7 +84,7 @@ impl PasswordCache {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::ScramImage;
+    use highwater_wire::internal::ScramImage;
 
     use super::*;
 

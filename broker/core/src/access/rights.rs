@@ -3,9 +3,9 @@
 
 use std::fmt;
 
-use highwater_proto::internal::RightImage;
-use highwater_proto::permission::ResourceType;
-use highwater_proto::v1;
+use highwater_wire::internal::RightImage;
+use highwater_wire::permission::ResourceType;
+use highwater_wire::v1;
 
 pub use super::acl::AclRules;
 use super::{Resource, Right};

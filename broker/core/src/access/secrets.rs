@@ -9,7 +9,7 @@ use std::num::NonZeroU32;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
-use highwater_proto::internal::{KeyImage, ScramImage, UserImage};
+use highwater_wire::internal::{KeyImage, ScramImage, UserImage};
 use ring::rand::{SecureRandom, SystemRandom};
 use ring::{digest, hmac, pbkdf2};
 use subtle::ConstantTimeEq;

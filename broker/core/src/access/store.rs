@@ -9,8 +9,8 @@ mod recheck;
 mod sessions;
 mod users;
 
-use highwater_proto::internal::{AccessImage, ChangeAccess, SessionImage, UserImage};
-use highwater_proto::v1::{AuthState, ClientQuota};
+use highwater_wire::internal::{AccessImage, ChangeAccess, SessionImage, UserImage};
+use highwater_wire::v1::{AuthState, ClientQuota};
 
 pub use self::filter::filter_matches;
 pub use self::quotas::{CLIENT_ID_BYTES_MAX, ClientScope, DEFAULT_QUOTA_NAME, QuotaScope, Quotas};
@@ -110,8 +110,8 @@ impl Access {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::RightImage;
-    use highwater_proto::v1::Quota;
+    use highwater_wire::internal::RightImage;
+    use highwater_wire::v1::Quota;
 
     use super::*;
 

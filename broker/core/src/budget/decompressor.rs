@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{
+use highwater_wire::batch::{
     BatchError, BatchHeader, BatchPart, BatchView, Compression, DECOMPRESSED_BYTES_MAX,
 };
 use parking_lot::Mutex;
@@ -253,7 +253,7 @@ fn unreadable_batch_error(key: BatchKey, error: &BatchError) -> BrokerError {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
-    use highwater_proto::batch::{BatchBuilder, BatchLimits, ValidateDepth, validate};
+    use highwater_wire::batch::{BatchBuilder, BatchLimits, ValidateDepth, validate};
 
     use super::*;
 

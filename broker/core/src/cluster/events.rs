@@ -1,7 +1,7 @@
 //! Handles events from peer streams: validates handshakes (cluster, node, incarnation, boot
 //! counter), tracks liveness and delivers batches.
 
-use highwater_proto::internal::{NodeImage, PeerBatch, PeerHello};
+use highwater_wire::internal::{NodeImage, PeerBatch, PeerHello};
 
 use super::NodeId;
 use super::metadata::{removed_message, too_old_message};

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_storage::{DirLock, DiskReserve, StorageError};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     ConfirmFoundingRequest, Founding, FoundingMember, ListenerAddress, MetadataCommand,
     MetadataOutcome, NodeStarted, PeerBatch, PromiseFoundingRequest, ProposeMetadataRequest,
     ProposeMetadataResponse,
 };
-use highwater_storage::{DirLock, DiskReserve, StorageError};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{mpsc, watch};

@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     self, Founding, MetadataCommand, MetadataImage, MetadataOutcome, NodeImage, PartitionImage,
     ReplicaImage, TopicImage, TopicLimits,
 };
@@ -916,7 +916,7 @@ mod tests {
         apply(&mut machine, 6, reassign(&[1, 5], &[], 1));
         let lease = Command::LeaseProducerIds(internal::LeaseProducerIds { node_id: 1, count: 10 });
         assert_eq!(apply(&mut machine, 7, lease).first_producer_id, 1);
-        let instance = highwater_proto::v1::ServiceInstance {
+        let instance = highwater_wire::v1::ServiceInstance {
             service: "pricing".into(),
             id: "a".into(),
             ..Default::default()

@@ -42,7 +42,7 @@ mod view;
 pub use crate::ids::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 pub use crate::replica::engine::WORKERS_MAX;
 pub use fan_out::{fan_out, group_by_node};
-pub use highwater_proto::internal::StopMirroredTopics as MirrorStop;
+pub use highwater_wire::internal::StopMirroredTopics as MirrorStop;
 pub use membership::bootstrap::FEATURE_LEVEL;
 pub use membership::rollback_timer::FINALIZE_AFTER_MS;
 pub use metadata::{removed_message, was_removed};

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::internal::{GetFoundingStateRequest, GetMembersRequest, GetMembersResponse};
+use highwater_wire::internal::{GetFoundingStateRequest, GetMembersRequest, GetMembersResponse};
 
 use super::NodeId;
 use super::membership::majority::GET_MEMBERS_LEVEL;

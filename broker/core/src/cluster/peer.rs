@@ -2,7 +2,7 @@
 //! replace.
 
 use async_trait::async_trait;
-use highwater_proto::{internal, v1};
+use highwater_wire::{internal, v1};
 
 use super::NodeId;
 use crate::error::BrokerError;

@@ -15,7 +15,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::NodeImage;
+use highwater_wire::internal::NodeImage;
 use litemap::LiteMap;
 use parking_lot::Mutex;
 

@@ -16,7 +16,7 @@ pub(super) mod throttle;
 
 use std::sync::Arc;
 
-use highwater_proto::internal::PartitionPlacement;
+use highwater_wire::internal::PartitionPlacement;
 
 use self::caution::boot_time;
 use self::loads::Loads;

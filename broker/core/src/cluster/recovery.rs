@@ -15,13 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::epochs::RECOVERY_STEP;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_wire::epochs::RECOVERY_STEP;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     CopyHistory, Fence, GetCopiesRequest, GetCopiesResponse, ReassignPartition,
     RecoverGroupRequest, UploadsContinuation,
 };
-use highwater_proto::v1::{self, UploadsChoice};
+use highwater_wire::v1::{self, UploadsChoice};
 
 use self::uploads::describe_plan;
 use self::uploads::plan::{RecoveryPlan, SurvivingCopy};

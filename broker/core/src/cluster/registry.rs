@@ -8,8 +8,8 @@ pub(super) mod leases;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::{EndedLease, LeaseImage};
-use highwater_proto::v1::ServiceInstance;
+use highwater_wire::internal::{EndedLease, LeaseImage};
+use highwater_wire::v1::ServiceInstance;
 use litemap::LiteMap;
 use prost::Message;
 

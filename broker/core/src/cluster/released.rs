@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::{MetadataCommand, MetadataOutcome};
+use highwater_wire::internal::{MetadataCommand, MetadataOutcome};
 
 use super::{Node, TopicView, topic_config};
 use crate::error::{Argument, BrokerError};

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::internal::GroupMembers;
+use highwater_wire::internal::GroupMembers;
 
 use super::membership::majority::MemberReports;
 use super::metadata::Metadata;
@@ -156,7 +156,7 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::GroupMember;
+    use highwater_wire::internal::GroupMember;
 
     use super::*;
 

@@ -11,10 +11,10 @@ mod timestamps;
 
 use std::collections::BTreeMap;
 
-use highwater_proto::batch::{Compression, LARGE_RECORD_BYTES_MAX};
-use highwater_proto::quantity::Quantity;
-use highwater_proto::typed::{excerpt, suggestion};
-use highwater_proto::v1::TopicOption;
+use highwater_wire::batch::{Compression, LARGE_RECORD_BYTES_MAX};
+use highwater_wire::quantity::Quantity;
+use highwater_wire::typed::{excerpt, suggestion};
+use highwater_wire::v1::TopicOption;
 
 pub use self::describe::settings;
 pub use self::describe::{Setting, ValueKind};

@@ -1,6 +1,6 @@
 //! The ways in which a request for a mirror, or for one of its topics, fails.
 
-use highwater_proto::typed::excerpt;
+use highwater_wire::typed::excerpt;
 
 use super::BrokerError;
 

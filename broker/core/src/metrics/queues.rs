@@ -3,8 +3,8 @@
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use highwater_proto::queue::state_name;
-use highwater_proto::v1;
+use highwater_wire::queue::state_name;
+use highwater_wire::v1;
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::v1::Acks;
 
 use super::core::{Appended, Conditions, CoreResponse, Expectations, MirrorAppend, ProposalBody};
 use super::handle::{PartitionHandle, unexpected};

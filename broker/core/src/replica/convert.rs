@@ -4,11 +4,11 @@
 //! It also rejects malformed or unexpected messages, some of which would make the raft crate panic.
 //! It never parses bytes with rust-protobuf (RUSTSEC-2024-0437).
 
-use highwater_proto::internal::{
+use highwater_storage::{CompactedManifest, CompactedSegment, LogStart};
+use highwater_wire::internal::{
     RaftConfState, RaftEntry, RaftMessage, RaftSnapshot, RaftSnapshotMetadata,
 };
-use highwater_proto::{batch, internal};
-use highwater_storage::{CompactedManifest, CompactedSegment, LogStart};
+use highwater_wire::{batch, internal};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
 use super::envelope::{self, EntryKind};

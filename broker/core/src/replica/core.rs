@@ -71,11 +71,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::internal::{AppendedAck, Quiesce, ReplicaCheckpoint, ReplicaState};
 use highwater_storage::{
     Compacted, CompactedManifest, DiskReserve, HardState, Log, LogStart, StagedCompaction,
     SyncPoint,
 };
+use highwater_wire::internal::{AppendedAck, Quiesce, ReplicaCheckpoint, ReplicaState};
 use raft::eraftpb::{Message, MessageType};
 use raft::{RawNode, StateRole};
 use rand::Rng;
@@ -127,8 +127,7 @@ const COMMAND_BYTES_MAX: usize = 1 << 20;
 /// Maximum bytes of committed entries per `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 
-const _: () =
-    assert!(highwater_proto::batch::LARGE_BATCH_BYTES_MAX as u64 <= UNCOMMITTED_BYTES_MAX);
+const _: () = assert!(highwater_wire::batch::LARGE_BATCH_BYTES_MAX as u64 <= UNCOMMITTED_BYTES_MAX);
 const _: () = assert!(MESSAGE_BYTES_MAX <= UNCOMMITTED_BYTES_MAX);
 
 /// A replicated state machine. The metadata group has one; partitions do not.

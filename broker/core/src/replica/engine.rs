@@ -11,11 +11,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use highwater_proto::internal::PeerBatch;
 use highwater_storage::{
     Compacted, Disk, DiskReserve, JournaledDisk, LogOptions, OpenSealed, RecycledFiles, Repair,
     StorageError, SyncedTree,
 };
+use highwater_wire::internal::PeerBatch;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 

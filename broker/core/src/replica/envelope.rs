@@ -8,8 +8,8 @@
 use std::path::Path;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use highwater_proto::batch::{self, BatchHeader};
 use highwater_storage::{EntryMeta, StorageError, StoredEntry};
+use highwater_wire::batch::{self, BatchHeader};
 use raft::eraftpb::{Entry, EntryType};
 
 use super::state::fences::CONDITIONS_LEVEL;

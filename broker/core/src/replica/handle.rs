@@ -15,10 +15,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::internal::MembersChange;
-use highwater_proto::v1;
 use highwater_storage::{Origin, StorageError, StoredEntry};
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::internal::MembersChange;
+use highwater_wire::v1;
 use tokio::sync::oneshot;
 
 use super::core::{Appended, Conditions, CoreResponse, ProposalBody, Quarantine, ReplicaView};

@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::v1::Acks;
 use highwater_storage::{Disk, DiskReserve, HardStateJournal, LogOptions, RealDisk};
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::v1::Acks;
 use raft::eraftpb::Message;
 
 use super::convert;

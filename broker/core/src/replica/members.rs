@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::internal::{MemberChange, MembersChange};
+use highwater_wire::internal::{MemberChange, MembersChange};
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };

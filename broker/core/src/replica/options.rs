@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_proto::batch::LARGE_BATCH_BYTES_MAX;
-use highwater_proto::internal::PeerBatch;
 use highwater_storage::{CompactedReceiver, LogOptions, StagedCompaction, StorageError};
+use highwater_wire::batch::LARGE_BATCH_BYTES_MAX;
+use highwater_wire::internal::PeerBatch;
 
 use super::core::{NewCore, OpenError};
 

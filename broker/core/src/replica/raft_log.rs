@@ -6,8 +6,8 @@ mod tail;
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{CompactedReader, EntryMeta, HardState, LogReader, StorageError};
+use highwater_wire::internal::ReplicaCheckpoint;
 use prost::Message;
 use raft::eraftpb::{self, ConfState, Entry, Snapshot};
 use raft::{GetEntriesContext, RaftState};

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::{CopyHistory, UploadsContinuation};
 use highwater_storage::{HardState, Log, LogReader, StorageError};
+use highwater_wire::internal::{CopyHistory, UploadsContinuation};
 
 use super::core::{Core, joined_key};
 use super::engine::{Engine, PartitionSettings, ReplicaError};

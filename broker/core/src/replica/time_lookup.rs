@@ -1,7 +1,7 @@
 //! Finds records by their timestamps.
 
-use highwater_proto::batch::{BatchError, BatchHeader};
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::{BatchError, BatchHeader};
 
 use super::core::ReplicaView;
 use super::handle::PartitionHandle;

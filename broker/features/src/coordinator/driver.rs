@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, BatchView, MarkerBatch};
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::{BatchHeader, BatchView, MarkerBatch};
+use highwater_wire::v1::Acks;
 use tokio::sync::mpsc;
 
 use super::write::encode_batches;

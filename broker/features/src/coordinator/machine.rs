@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::RecordView;
+use highwater_wire::batch::RecordView;
 
 use super::{Layout, QueuedWrite, ResponseSender, WeakQueue};
 use crate::cluster::SharedView;

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::partitioner::partition_for_key;
+use highwater_wire::partitioner::partition_for_key;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tracing::Instrument;

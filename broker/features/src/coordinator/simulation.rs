@@ -9,9 +9,9 @@ use std::fmt::{Arguments, Debug};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchView;
-use highwater_proto::v1::Acks;
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::BatchView;
+use highwater_wire::v1::Acks;
 
 use super::driver::outcome_of;
 use super::write::encode_batches;

@@ -1,7 +1,7 @@
 //! What a state machine writes: batches of records, and the entries of transactions.
 
 use bytes::Bytes;
-use highwater_proto::batch::{
+use highwater_wire::batch::{
     BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView, Compression,
 };
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_proto::internal::{ClassicChunk, ClassicGroupValue};
+use highwater_wire::internal::{ClassicChunk, ClassicGroupValue};
 use prost::Message;
 
 use super::records;
@@ -67,7 +67,7 @@ impl StoredChunks {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::ClassicMemberValue;
+    use highwater_wire::internal::ClassicMemberValue;
 
     use super::super::records::DecodedRecord;
     use super::*;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use highwater_proto::internal::MirroredOffsets;
+use highwater_wire::internal::MirroredOffsets;
 use tokio::sync::mpsc;
 
 use super::classic::{ClassicDescription, ClassicError, JoinRequest, Phase, Reply};

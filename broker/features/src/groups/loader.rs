@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use highwater_proto::internal::{ClassicChunk, GroupValue};
+use highwater_wire::internal::{ClassicChunk, GroupValue};
 
 use super::offsets::Offsets;
 use super::records::{self, DecodedRecord};

@@ -1,6 +1,6 @@
 //! Offsets that a mirror copies from its source, and the rule that a local commit wins.
 
-use highwater_proto::internal::MirroredOffsets;
+use highwater_wire::internal::MirroredOffsets;
 
 use super::commands::Command;
 use super::coordinator::{Groups, check_group_name};

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::internal::group_key::Subject;
-use highwater_proto::internal::{
+use highwater_wire::internal::group_key::Subject;
+use highwater_wire::internal::{
     ClassicChunk, ClassicKey, ConsumerValue, CoordinatorKey, GroupKey, GroupValue, MemberValue,
     OffsetKey, OffsetTransaction, OffsetValue, OwnedTopic, SeenKey, SeenValue, ShareGroupValue,
     ShareMemberKey, ShareMemberValue, TopicValue,

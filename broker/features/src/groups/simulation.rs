@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchHeader, MarkerBatch};
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::{BatchHeader, MarkerBatch};
 
 use super::engine::TopicPartition;
 use super::loader::Loader;

@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{MirrorControllerStatus, MirrorSurvey, SurveyedPartition};
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::internal::{MirrorControllerStatus, MirrorSurvey, SurveyedPartition};
+use highwater_wire::v1::MirrorFinding;
 
 use super::description::lag;
 use super::discovery::{Discovered, Discovery};

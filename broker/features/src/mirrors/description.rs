@@ -1,7 +1,7 @@
 //! Merges the metadata, the controller's status and the leaders' reports into a mirror's description.
 
-use highwater_proto::internal::{MirrorControllerStatus, MirrorPartitionReport};
-use highwater_proto::v1::{self, MirroredTopicState};
+use highwater_wire::internal::{MirrorControllerStatus, MirrorPartitionReport};
+use highwater_wire::v1::{self, MirroredTopicState};
 
 use super::findings::{Kind, prioritize, to_problem};
 use super::target::{LocalTopic, Reports};

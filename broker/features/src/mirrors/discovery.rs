@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::v1::MirrorFinding;
 
 use super::findings::{Interruption, Kind, SETTING, TOPIC, blocking_if};
 use super::reconfiguration::{Reconfiguration, settings_not_copied};

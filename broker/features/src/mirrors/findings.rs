@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1::{MirrorFinding, MirrorProblem};
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1::{MirrorFinding, MirrorProblem};
 
 use super::source::SourceError;
 use super::target::TargetError;

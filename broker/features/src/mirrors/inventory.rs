@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::internal::{MirroredLetters, QueueLetters, SourceInventory};
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::internal::{MirroredLetters, QueueLetters, SourceInventory};
+use highwater_wire::v1::MirrorFinding;
 
 use super::findings::{Kind, QUEUE, TOPIC, blocking_if, counted, printable, with_count};
 use super::target::{LocalMirror, LocalTopic};

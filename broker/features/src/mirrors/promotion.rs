@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::v1::MirrorFinding;
 
 use super::controller::Controller;
 use super::findings::{Interruption, Kind};

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::v1::MirrorFinding;
 
 use super::copy::is_compared;
 use super::findings::{Interruption, Kind, SETTING};

@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::internal::{
     MirrorPartitionCall, MirrorPartitionReport, MirroredOffset, MirroredOffsets, SourceInventory,
 };
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::v1::MirrorFinding;
 
 use super::findings::{GROUP, Interruption, Kind, QUEUE};
 use super::inventory::LetterPlan;

@@ -1,7 +1,7 @@
 //! Translates a source topic's effective settings into those of its copy.
 
-use highwater_proto::batch::LARGE_RECORD_BYTES_MAX;
-use highwater_proto::typed::excerpt;
+use highwater_wire::batch::LARGE_RECORD_BYTES_MAX;
+use highwater_wire::typed::excerpt;
 
 use super::source::SourceSetting;
 use super::target::Settings;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::future::BoxFuture;
-use highwater_proto::internal::SourceInventory;
+use highwater_wire::internal::SourceInventory;
 
 /// The ID of one of the source's brokers.
 pub type BrokerId = i32;

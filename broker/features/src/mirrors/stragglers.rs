@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::v1::MirrorFinding;
 
 use super::findings::{GROUP, Kind};
 use super::source::{SourceCluster, SourceResult};

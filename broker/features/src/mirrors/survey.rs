@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::internal::MirrorSurvey;
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::internal::MirrorSurvey;
+use highwater_wire::v1::MirrorFinding;
 
 use super::findings::{prioritize, subject};
 use super::round::Round;

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::internal::{
     MirrorPartitionCall, MirrorPartitionReport, MirrorSurvey, MirroredLetters, MirroredOffsets,
     QueueFilters,
 };
-use highwater_proto::v1::MirrorProblem;
+use highwater_wire::v1::MirrorProblem;
 
 use super::copy::Progress;
 use super::source::SourceTopicId;

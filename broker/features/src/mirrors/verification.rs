@@ -10,8 +10,8 @@ pub(super) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::internal::{MirrorControllerStatus, MirrorSurvey, MirrorSwitch};
-use highwater_proto::v1::{MirrorFinding, MirrorVerification};
+use highwater_wire::internal::{MirrorControllerStatus, MirrorSurvey, MirrorSwitch};
+use highwater_wire::v1::{MirrorFinding, MirrorVerification};
 
 pub(super) use self::activity::quiet_at_ms;
 pub use self::retention::destructive_settings;

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, BatchSubset, RecordView};
+use highwater_wire::batch::{BatchHeader, BatchSubset, RecordView};
 
 use super::leader::Called;
 use super::machine::{Availability, Delivery, Next, Queue, Receipt, Worker};

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, BatchError, Compression, RecordView};
-use highwater_proto::dead_letter::{
+use highwater_wire::batch::{BatchBuilder, BatchError, Compression, RecordView};
+use highwater_wire::dead_letter::{
     ATTEMPTS, FAILURE_TIME_LEVEL, GROUP, LOST, OFFSET, OMITTED, PARTITION, PREFIX, REASON,
     TIMESTAMP, TOPIC,
 };
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::Dependencies;
 use super::leader::Leader;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
-use highwater_proto::internal::QueuesEntry;
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::internal::QueuesEntry;
+use highwater_wire::v1::{self, position::At};
 
 use super::leader::{Leader, Resources, Running};
 use super::machine::{Definition, Definitions, Machine, RelayResult, Takeover};

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use highwater_proto::batch::RecordView;
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::batch::RecordView;
+use highwater_wire::v1::{self, position::At};
 
 use super::Dependencies;
 use super::reader::Reader;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::batch::LARGE_RECORD_BYTES_MAX;
-use highwater_proto::dead_letter::retention_changes;
+use highwater_wire::batch::LARGE_RECORD_BYTES_MAX;
+use highwater_wire::dead_letter::retention_changes;
 
 use crate::cluster::cluster_config::DEAD_LETTER_PREFIX;
 use crate::cluster::forwarding::prerequisite_failed;

@@ -43,7 +43,7 @@ mod waiting;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::internal::QueuesEntry;
+use highwater_wire::internal::QueuesEntry;
 
 pub(super) use self::dead_letters::{Intent, Letter, RelayResult, RelayStep};
 pub(super) use self::deliver::{Delivery, Next};

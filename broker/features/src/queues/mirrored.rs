@@ -1,6 +1,6 @@
 //! What a mirror reads from a source's queue, and changes in the queue of a read-only copy.
 
-use highwater_proto::internal::{QueueLetters, RedrivenLetters};
+use highwater_wire::internal::{QueueLetters, RedrivenLetters};
 
 use super::dead_letters::target_in;
 use super::machine::Queue;

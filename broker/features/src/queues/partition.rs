@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use highwater_filter::DeliveryFilter;
-use highwater_proto::internal::CountedMessages;
-use highwater_proto::internal::count_messages::Selection;
-use highwater_proto::v1;
+use highwater_wire::internal::CountedMessages;
+use highwater_wire::internal::count_messages::Selection;
+use highwater_wire::v1;
 
 use super::leader::{Called, Leader, Resources};
 use super::machine::{Action, Outcome, Purged, Queue, Settlement, Worker};

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::{self, BatchError, BatchHeader, BatchView, Compression, RecordView};
+use highwater_wire::batch::{self, BatchError, BatchHeader, BatchView, Compression, RecordView};
 
 use crate::budget::{BatchKey, PART_BYTES_MAX, Parts};
 use crate::env::Tasks;

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchBuilder, BatchLimits, Compression, RecordView};
-use highwater_proto::internal::{ProcessLetters, ProcessedLetters};
-use highwater_proto::v1::{self, DeadLetterAction};
+use highwater_wire::batch::{BatchBuilder, BatchLimits, Compression, RecordView};
+use highwater_wire::internal::{ProcessLetters, ProcessedLetters};
+use highwater_wire::v1::{self, DeadLetterAction};
 use tokio::sync::MutexGuard;
 
 use super::dead_letters::{

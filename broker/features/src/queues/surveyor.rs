@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_filter::DeliveryFilter;
-use highwater_proto::batch::BatchHeader;
+use highwater_wire::batch::BatchHeader;
 
 use super::leader::{Leader, Running};
 use super::machine::{Exclusion, Exclusions, Queue, SurveyRequest, Waiting};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchBuilder, BatchLimits, Compression, sequence_add};
+use highwater_wire::batch::{BatchBuilder, BatchLimits, Compression, sequence_add};
 
 use crate::backoff::Backoff;
 use crate::cluster::GroupId;

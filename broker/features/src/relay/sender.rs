@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchView;
-use highwater_proto::internal::{AppendRelayedRequest, AppendRelayedResponse};
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::BatchView;
+use highwater_wire::internal::{AppendRelayedRequest, AppendRelayedResponse};
+use highwater_wire::v1::Acks;
 
 use super::Outcome;
 use crate::cluster::peer::{PeerCalls, PeerError};

@@ -1,9 +1,9 @@
 //! Validates the declaration of a recurring schedule, and sends it to its coordinator.
 
-use highwater_proto::internal::DeclareSchedule;
-use highwater_proto::internal::call_schedule_coordinator_request::Request;
-use highwater_proto::schedule::{HORIZON_MS, series_of};
-use highwater_proto::v1;
+use highwater_wire::internal::DeclareSchedule;
+use highwater_wire::internal::call_schedule_coordinator_request::Request;
+use highwater_wire::schedule::{HORIZON_MS, series_of};
+use highwater_wire::v1;
 use prost::Message;
 
 use super::validation::{TopicRules, check_id, check_partition, invalid};

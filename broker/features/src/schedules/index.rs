@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::internal::{ScheduleRecord, ScheduleTimer};
-use highwater_proto::v1::ScheduleState;
+use highwater_wire::internal::{ScheduleRecord, ScheduleTimer};
+use highwater_wire::v1::ScheduleState;
 use ring::digest::{SHA256, digest};
 
 use super::sorted_set::{Packable, SortedSet};
@@ -148,7 +148,7 @@ fn hash(id: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::v1;
+    use highwater_wire::v1;
 
     use super::*;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use highwater_proto::internal::call_schedule_coordinator_request::Request;
-use highwater_proto::internal::{ListSchedules, ScheduleTimer};
-use highwater_proto::schedule::PAGE_MAX;
-use highwater_proto::v1::{self, ScheduleState};
+use highwater_wire::internal::call_schedule_coordinator_request::Request;
+use highwater_wire::internal::{ListSchedules, ScheduleTimer};
+use highwater_wire::schedule::PAGE_MAX;
+use highwater_wire::v1::{self, ScheduleState};
 
 use super::validation::invalid;
 use super::{Deadline, RECURRING_LEVEL, ScheduleError, Schedules};

@@ -20,8 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::{ScheduleProducerRecord, ScheduleRouteRecord};
-use highwater_proto::v1::ScheduleState;
+use highwater_wire::internal::{ScheduleProducerRecord, ScheduleRouteRecord};
+use highwater_wire::v1::ScheduleState;
 
 use self::orphans::OrphanSweep;
 use super::index::{Index, Timer};

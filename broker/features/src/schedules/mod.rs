@@ -23,11 +23,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use highwater_proto::internal::CreateSchedules;
-use highwater_proto::internal::call_schedule_coordinator_request::Request;
-use highwater_proto::partitioner::partition_for_key;
-use highwater_proto::schedule::{generated_id, series_of};
-use highwater_proto::v1;
+use highwater_wire::internal::CreateSchedules;
+use highwater_wire::internal::call_schedule_coordinator_request::Request;
+use highwater_wire::partitioner::partition_for_key;
+use highwater_wire::schedule::{generated_id, series_of};
+use highwater_wire::v1;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};

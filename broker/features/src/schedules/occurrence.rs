@@ -1,10 +1,10 @@
 //! Turns the record of a recurring schedule into the record of one occurrence.
 
 use highwater_broker_core::fingerprint::TRACE_HEADERS;
-use highwater_proto::cloud_event::conform;
-use highwater_proto::schedule::{ID_HEADER, MISSED_SINCE_HEADER, TIME_HEADER};
-use highwater_proto::timestamp::rfc3339;
-use highwater_proto::v1;
+use highwater_wire::cloud_event::conform;
+use highwater_wire::schedule::{ID_HEADER, MISSED_SINCE_HEADER, TIME_HEADER};
+use highwater_wire::timestamp::rfc3339;
+use highwater_wire::v1;
 
 const EVENT_ID: &str = "ce_id";
 const EVENT_TIME: &str = "ce_time";

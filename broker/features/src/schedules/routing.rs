@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::call_schedule_coordinator_request::Request;
-use highwater_proto::internal::{CallScheduleCoordinatorRequest, CallScheduleCoordinatorResponse};
+use highwater_wire::internal::call_schedule_coordinator_request::Request;
+use highwater_wire::internal::{CallScheduleCoordinatorRequest, CallScheduleCoordinatorResponse};
 
 use super::shard::Command;
 use super::validation::invalid;

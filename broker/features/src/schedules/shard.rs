@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::internal::CallScheduleCoordinatorResponse;
-use highwater_proto::internal::call_schedule_coordinator_request::Request;
+use highwater_wire::internal::CallScheduleCoordinatorResponse;
+use highwater_wire::internal::call_schedule_coordinator_request::Request;
 
 use super::Context;
 use super::machine::{Limits, Machine};

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchView;
-use highwater_proto::internal::{
+use highwater_wire::batch::BatchView;
+use highwater_wire::internal::{
     RecurrenceRecord, ScheduleProducerRecord, ScheduleRecord, ScheduleRouteRecord,
 };
-use highwater_proto::v1;
+use highwater_wire::v1;
 use prost::Message;
 
 use super::index::{Index, Timer};

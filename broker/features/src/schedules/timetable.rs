@@ -5,9 +5,9 @@
 
 use croner::Cron;
 use croner::parser::CronParser;
-use highwater_proto::internal::RecurrenceRecord;
-use highwater_proto::schedule::HORIZON_MS;
-use highwater_proto::v1::{self, recurrence::Rule};
+use highwater_wire::internal::RecurrenceRecord;
+use highwater_wire::schedule::HORIZON_MS;
+use highwater_wire::v1::{self, recurrence::Rule};
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 
@@ -201,7 +201,7 @@ fn next_match(cron: &Cron, zone: &TimeZone, after_s: i64) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::timestamp;
+    use highwater_wire::timestamp;
     use proptest::prelude::*;
 
     use super::*;

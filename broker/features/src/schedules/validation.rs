@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::batch::{
+use highwater_wire::batch::{
     self, BatchBuilder, BatchLimits, Compression, ValidateDepth, check_timestamps,
 };
-use highwater_proto::schedule::{
+use highwater_wire::schedule::{
     HORIZON_MS, ID_BYTES_MAX, RECORD_BYTES_MAX, REQUEST_BYTES_MAX, REQUEST_SCHEDULES_MAX,
 };
-use highwater_proto::v1;
-use highwater_proto::v1::new_schedule::Time;
+use highwater_wire::v1;
+use highwater_wire::v1::new_schedule::Time;
 use prost::Message;
 
 use crate::cluster::TopicView;

@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use highwater_proto::internal::StoredSchema;
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1::{self, SchemaDefinition};
 use highwater_schemas::Schema;
 use highwater_schemas::limits::{IMPORTS_MAX, SCHEMA_BYTES_MAX};
 use highwater_schemas::metadata::{self, Metadata};
+use highwater_wire::internal::StoredSchema;
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1::{self, SchemaDefinition};
 use parking_lot::RwLock;
 use prost::Message;
 

@@ -1,9 +1,9 @@
 //! Decides which versions a new schema is compared with, and compares them.
 
-use highwater_proto::schema::SchemaKey;
-use highwater_proto::v1::{CompatibilityLevel as Level, SchemaMode};
 use highwater_schemas::Schema;
 use highwater_schemas::versions::conflicts;
+use highwater_wire::schema::SchemaKey;
+use highwater_wire::v1::{CompatibilityLevel as Level, SchemaMode};
 use parking_lot::RwLock;
 
 use super::digest::Digest;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::internal::{StoredSchema, StoredSchemaVersion};
-use highwater_proto::schema::LATEST_VERSION;
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1::{SchemaServiceDeleteRequest as Request, SchemaSettings};
+use highwater_wire::internal::{StoredSchema, StoredSchemaVersion};
+use highwater_wire::schema::LATEST_VERSION;
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1::{SchemaServiceDeleteRequest as Request, SchemaSettings};
 
 use super::errors::unknown_subject;
 use super::records::Change;

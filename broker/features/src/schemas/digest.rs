@@ -1,7 +1,7 @@
 //! The hashes that identify a schema's contents.
 
 use bytes::Bytes;
-use highwater_proto::schema::Guid;
+use highwater_wire::schema::Guid;
 use ring::digest::{Context, SHA256};
 
 /// The first 16 bytes of a SHA-256 hash.

@@ -1,8 +1,8 @@
 //! The errors that several operations share, and the check of a subject's name.
 
-use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
-use highwater_proto::typed::excerpt;
 use highwater_schemas::subject_problem;
+use highwater_wire::schema::{LATEST_VERSION, SchemaKey};
+use highwater_wire::typed::excerpt;
 
 use crate::error::{BrokerError, SchemaErrorKind};
 

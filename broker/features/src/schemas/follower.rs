@@ -6,8 +6,8 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use highwater_proto::internal::FollowSchemas;
-use highwater_proto::internal::call_schema_registry_request::Request;
+use highwater_wire::internal::FollowSchemas;
+use highwater_wire::internal::call_schema_registry_request::Request;
 
 use super::leader::LEADER;
 use super::registry::LogIdentity;

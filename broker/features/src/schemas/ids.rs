@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use highwater_proto::internal::{StoredHighestSchemaId, StoredSchema};
-use highwater_proto::schema::{Guid, REMOVED_PER_MESSAGE_MAX};
-use highwater_proto::v1;
 use highwater_schemas::versions::OVERFLOW_START;
+use highwater_wire::internal::{StoredHighestSchemaId, StoredSchema};
+use highwater_wire::schema::{Guid, REMOVED_PER_MESSAGE_MAX};
+use highwater_wire::v1;
 
 use super::errors::not_permitted;
 use super::records::Change;

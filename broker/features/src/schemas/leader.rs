@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use highwater_proto::batch::BatchView;
-use highwater_proto::internal::call_schema_registry_request::Request;
-use highwater_proto::internal::{
+use highwater_wire::batch::BatchView;
+use highwater_wire::internal::call_schema_registry_request::Request;
+use highwater_wire::internal::{
     CallSchemaRegistryRequest, CallSchemaRegistryResponse as Response, FollowSchemas,
 };
 

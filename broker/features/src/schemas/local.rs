@@ -3,11 +3,11 @@
 //! The node that receives a registration does the expensive work here, so that the leader only has
 //! to verify that the state which the check depended on is unchanged.
 
-use highwater_proto::internal::{CheckedRegistration, SchemaRecord};
-use highwater_proto::schema::{Guid, LATEST_VERSION};
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1::{self, CompatibilityLevel};
 use highwater_schemas::metadata::Metadata;
+use highwater_wire::internal::{CheckedRegistration, SchemaRecord};
+use highwater_wire::schema::{Guid, LATEST_VERSION};
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1::{self, CompatibilityLevel};
 use parking_lot::RwLock;
 
 use super::candidate::{Candidate, ImportSource};

@@ -7,9 +7,9 @@
 use std::collections::{HashSet, VecDeque};
 
 use bytes::Bytes;
-use highwater_proto::internal::call_schema_registry_request::Request;
-use highwater_proto::internal::{CallSchemaRegistryResponse as Response, SchemaRecord};
-use highwater_proto::v1;
+use highwater_wire::internal::call_schema_registry_request::Request;
+use highwater_wire::internal::{CallSchemaRegistryResponse as Response, SchemaRecord};
+use highwater_wire::v1;
 
 use super::records::Change;
 use super::registration::{Allocation, Registered, register};

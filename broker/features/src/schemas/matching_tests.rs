@@ -1,7 +1,7 @@
 //! Which version a request finds, what a new version inherits, and what only an import accepts.
 
-use highwater_proto::schema::LATEST_VERSION;
-use highwater_proto::v1::{self, CompatibilityLevel as Level, SchemaMode, SchemaType};
+use highwater_wire::schema::LATEST_VERSION;
+use highwater_wire::v1::{self, CompatibilityLevel as Level, SchemaMode, SchemaType};
 
 use super::candidate::Candidate;
 use super::search::Purpose;

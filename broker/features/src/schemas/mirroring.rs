@@ -3,11 +3,11 @@
 //! Unlike an import, a mirror ignores modes. It can stop at any moment, and must not leave a subject
 //! in IMPORT mode.
 
-use highwater_proto::internal::call_schema_registry_request::Request;
-use highwater_proto::internal::{MirroredSchema, StoredSchema, StoredSchemaVersion};
-use highwater_proto::schema::{Guid, SchemaKey};
-use highwater_proto::v1;
 use highwater_schemas::matching::Likeness;
+use highwater_wire::internal::call_schema_registry_request::Request;
+use highwater_wire::internal::{MirroredSchema, StoredSchema, StoredSchemaVersion};
+use highwater_wire::schema::{Guid, SchemaKey};
+use highwater_wire::v1;
 
 use super::candidate::Candidate;
 use super::errors::{check_subject, not_permitted};

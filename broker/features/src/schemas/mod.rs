@@ -40,7 +40,7 @@ mod writes;
 
 use std::sync::Arc;
 
-use highwater_proto::v1::CompatibilityLevel;
+use highwater_wire::v1::CompatibilityLevel;
 use tokio::sync::Semaphore;
 
 pub use self::candidate::ImportSource;

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use highwater_proto::internal::SchemaRecord;
-use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
-use highwater_proto::v1::CompatibilityLevel as Level;
+use highwater_wire::internal::SchemaRecord;
+use highwater_wire::schema::{LATEST_VERSION, SchemaKey};
+use highwater_wire::v1::CompatibilityLevel as Level;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};

@@ -3,12 +3,12 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1::{self, SchemaDefinition, SchemaReference};
 use highwater_schemas::limits::{IMPORTED_BYTES_MAX, IMPORTS_MAX};
 use highwater_schemas::versions::collect_imports;
 use highwater_schemas::{Import, Schema, SchemaError, SchemaType};
+use highwater_wire::schema::{LATEST_VERSION, SchemaKey};
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1::{self, SchemaDefinition, SchemaReference};
 use parking_lot::{Mutex, RwLock};
 
 use super::digest::Digest;

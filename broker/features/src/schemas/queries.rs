@@ -2,9 +2,9 @@
 
 use std::ops::Bound;
 
-use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
-use highwater_proto::v1::schema_service_list_versions_request::Filter;
-use highwater_proto::v1::{self, DeletedFilter, SchemaSettings};
+use highwater_wire::schema::{LATEST_VERSION, SchemaKey};
+use highwater_wire::v1::schema_service_list_versions_request::Filter;
+use highwater_wire::v1::{self, DeletedFilter, SchemaSettings};
 use prost::Message;
 
 use super::errors::{check_version, unknown_schema, unknown_subject, unknown_version};

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::future::ready;
 use std::sync::Arc;
 
-use highwater_proto::schema::SchemaKey;
-use highwater_proto::v1;
-use highwater_proto::v1::schema_service_get_schema_request::Key;
 use highwater_schemas::Schema;
+use highwater_wire::schema::SchemaKey;
+use highwater_wire::v1;
+use highwater_wire::v1::schema_service_get_schema_request::Key;
 
 use super::digest::Digest;
 use super::errors::{check_subject, invalid_schema, unknown_schema};

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use highwater_proto::schema::SchemaKey;
+use highwater_wire::schema::SchemaKey;
 use parking_lot::RwLock;
 
 use super::Schemas;

@@ -4,8 +4,8 @@
 //! was cut off for longer would then miss the removal.
 
 use bytes::Bytes;
-use highwater_proto::internal::{StoredHighestSchemaId, StoredSchema, StoredSchemaVersion};
-use highwater_proto::v1::SchemaSettings;
+use highwater_wire::internal::{StoredHighestSchemaId, StoredSchema, StoredSchemaVersion};
+use highwater_wire::v1::SchemaSettings;
 use prost::Message;
 
 use crate::error::BrokerError;

@@ -1,11 +1,11 @@
 //! The rules for adding a version: its number, its ID, the subject's mode and the limits.
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     CheckedRegistration, StoredHighestSchemaId, StoredSchema, StoredSchemaVersion,
 };
-use highwater_proto::schema::{Guid, SchemaKey};
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1::{self, SchemaMode};
+use highwater_wire::schema::{Guid, SchemaKey};
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1::{self, SchemaMode};
 use prost::Message;
 
 use super::compatibility::Comparison;

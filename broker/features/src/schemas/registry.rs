@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     SchemaRecord, StoredHighestSchemaId, StoredSchema, StoredSchemaVersion,
 };
-use highwater_proto::schema::{Guid, SchemaKey};
-use highwater_proto::v1::{self, CompatibilityLevel, SchemaDefinition, SchemaMode, SchemaSettings};
+use highwater_wire::schema::{Guid, SchemaKey};
+use highwater_wire::v1::{self, CompatibilityLevel, SchemaDefinition, SchemaMode, SchemaSettings};
 use prost::Message;
 
 use super::digest::Digest;

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use highwater_proto::schema::SchemaKey;
-use highwater_proto::v1::{SchemaDefinition, SchemaReference, SchemaType};
 use highwater_schemas::Schema;
 use highwater_schemas::limits::IMPORTS_MAX;
 use highwater_schemas::matching::Likeness;
 use highwater_schemas::metadata::Metadata;
+use highwater_wire::schema::SchemaKey;
+use highwater_wire::v1::{SchemaDefinition, SchemaReference, SchemaType};
 use parking_lot::{Mutex, RwLock};
 
 use super::candidate::Candidate;

@@ -1,7 +1,7 @@
 //! The rules for changing compatibility levels and modes.
 
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1::{self, CompatibilityLevel, SchemaMode, SchemaSettings};
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1::{self, CompatibilityLevel, SchemaMode, SchemaSettings};
 
 use super::errors::{check_subject, not_permitted};
 use super::records::Change;

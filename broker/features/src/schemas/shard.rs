@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::internal::call_schema_registry_request::Request;
-use highwater_proto::internal::{CallSchemaRegistryResponse, SchemaRecord};
+use highwater_wire::internal::call_schema_registry_request::Request;
+use highwater_wire::internal::{CallSchemaRegistryResponse, SchemaRecord};
 
 use super::local::LocalCopy;
 use super::machine::{Decisions, Machine};

@@ -1,8 +1,8 @@
 //! A small family of schemas whose compatibility is known, and a registry without a cluster.
 
-use highwater_proto::internal::call_schema_registry_request::Request;
-use highwater_proto::internal::{CallSchemaRegistryResponse, SchemaRecord};
-use highwater_proto::v1::{self, CompatibilityLevel as Level};
+use highwater_wire::internal::call_schema_registry_request::Request;
+use highwater_wire::internal::{CallSchemaRegistryResponse, SchemaRecord};
+use highwater_wire::v1::{self, CompatibilityLevel as Level};
 use rand::Rng;
 use serde_json::json;
 

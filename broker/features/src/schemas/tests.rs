@@ -1,8 +1,8 @@
 //! The rules that the model does not cover: identity, references, modes, batching and paging.
 
-use highwater_proto::schema::{Guid, SchemaKey};
-use highwater_proto::v1::schema_service_list_versions_request::Filter;
-use highwater_proto::v1::{self, CompatibilityLevel as Level, SchemaMode};
+use highwater_wire::schema::{Guid, SchemaKey};
+use highwater_wire::v1::schema_service_list_versions_request::Filter;
+use highwater_wire::v1::{self, CompatibilityLevel as Level, SchemaMode};
 
 use super::ids;
 use super::registration::USAGE_MAX;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::call_schema_registry_request::Request;
-use highwater_proto::partitioner::partition_for_key;
-use highwater_proto::v1;
+use highwater_wire::internal::call_schema_registry_request::Request;
+use highwater_wire::partitioner::partition_for_key;
+use highwater_wire::v1;
 
 use super::deletion::versions_to_delete;
 use super::errors::check_subject;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
-use highwater_proto::internal::{CallRemoteRequest, CallRemoteResponse, RemoteCall};
 use highwater_remote::{ErrorKind, StoreError};
+use highwater_wire::internal::{CallRemoteRequest, CallRemoteResponse, RemoteCall};
 use rand::Rng;
 
 use super::{Shared, Tiering, TieringError};

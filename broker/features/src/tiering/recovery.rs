@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-use highwater_proto::epochs::may_span_recovery;
 use highwater_remote::format::{
     FormatError, Kind, ListedObject, Manifest, Name, Object, ObjectBuilder,
 };
+use highwater_wire::epochs::may_span_recovery;
 
 use super::generations::leader_epoch;
 
@@ -92,7 +92,7 @@ pub(super) fn prefix(
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::batch::{BatchBuilder, Compression};
+    use highwater_wire::batch::{BatchBuilder, Compression};
 
     use super::*;
     use crate::tiering::generations;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::CallRemoteResponse;
-use highwater_proto::v1;
 use highwater_remote::diagnose;
+use highwater_wire::internal::CallRemoteResponse;
+use highwater_wire::v1;
 
 use super::deleted_topics::Findings;
 use super::driver::Driver;

@@ -20,9 +20,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use highwater_proto::epochs::may_span_recovery;
 use highwater_remote::ErrorKind;
 use highwater_remote::format::{Kind, ListedObject, Manifest, Name, Superseded};
+use highwater_wire::epochs::may_span_recovery;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 

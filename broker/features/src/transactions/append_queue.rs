@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::v1::Acks;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

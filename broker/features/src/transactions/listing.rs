@@ -1,10 +1,10 @@
 //! Describes and lists transactional IDs, on this node or in the whole cluster.
 
 use futures::future::join_all;
-use highwater_proto::internal::call_transaction_coordinator_request::Request as PeerRequest;
-use highwater_proto::internal::call_transaction_coordinator_response::Response as PeerResponse;
-use highwater_proto::v1::TransactionDescription;
-use highwater_proto::{internal, v1};
+use highwater_wire::internal::call_transaction_coordinator_request::Request as PeerRequest;
+use highwater_wire::internal::call_transaction_coordinator_response::Response as PeerResponse;
+use highwater_wire::v1::TransactionDescription;
+use highwater_wire::{internal, v1};
 use tokio::sync::mpsc;
 
 use super::machine::{Snapshot, unknown_name};

@@ -20,10 +20,10 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::call_transaction_coordinator_request::Request as PeerRequest;
-use highwater_proto::internal::call_transaction_coordinator_response::Response as PeerResponse;
-use highwater_proto::transaction::NAME_BYTES_MAX;
-use highwater_proto::{internal, v1};
+use highwater_wire::internal::call_transaction_coordinator_request::Request as PeerRequest;
+use highwater_wire::internal::call_transaction_coordinator_response::Response as PeerResponse;
+use highwater_wire::transaction::NAME_BYTES_MAX;
+use highwater_wire::{internal, v1};
 use tokio::sync::mpsc;
 
 use self::append_queue::AppendQueues;

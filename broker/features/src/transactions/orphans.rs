@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::markers::MarkerWriter;
 use super::{PAGE_MAX, Transactions, UNFINISHED_STATES};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal;
-use highwater_proto::internal::call_transaction_coordinator_request::Request as PeerRequest;
-use highwater_proto::internal::call_transaction_coordinator_response::Response as PeerResponse;
-use highwater_proto::transaction::TIMEOUT_MS_DEFAULT;
+use highwater_wire::internal;
+use highwater_wire::internal::call_transaction_coordinator_request::Request as PeerRequest;
+use highwater_wire::internal::call_transaction_coordinator_response::Response as PeerResponse;
+use highwater_wire::transaction::TIMEOUT_MS_DEFAULT;
 
 use super::machine::Request;
 use super::wire::{self, required_producer};

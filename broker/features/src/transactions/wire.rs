@@ -1,7 +1,7 @@
 //! Converts between the coordinator's types and the messages between nodes.
 
-use highwater_proto::internal::call_transaction_coordinator_response::Response as PeerResponse;
-use highwater_proto::{internal, v1};
+use highwater_wire::internal::call_transaction_coordinator_response::Response as PeerResponse;
+use highwater_wire::{internal, v1};
 
 use super::machine::Response;
 use crate::cluster::GroupId;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
+use highwater_wire::batch::BatchHeader;
 
 use super::codec::verify;
 use super::{Aborted, Block, EpochStart, FormatError, ListedObject, Name, ObjectIndex, require};

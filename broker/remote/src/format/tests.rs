@@ -1,7 +1,7 @@
 //! Round trips, corruption and limits of the formats.
 
 use bytes::Bytes;
-use highwater_proto::batch::{self, BatchHeader, HEADER_BYTES, MarkerBatch};
+use highwater_wire::batch::{self, BatchHeader, HEADER_BYTES, MarkerBatch};
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Tests of how a partition's manifests are grouped into histories.
 
 use futures::executor::block_on;
-use highwater_proto::batch::{BatchBuilder, Compression};
+use highwater_wire::batch::{BatchBuilder, Compression};
 
 use super::*;
 use crate::format::ObjectBuilder;

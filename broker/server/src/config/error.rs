@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use highwater_proto::typed::excerpt;
+use highwater_wire::typed::excerpt;
 
 use crate::error::read_advice;
 

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use highwater_proto::quantity::Quantity;
-use highwater_proto::typed;
-use highwater_proto::typed::edit_distance;
-use highwater_proto::v1::CompatibilityLevel;
+use highwater_wire::quantity::Quantity;
+use highwater_wire::typed;
+use highwater_wire::typed::edit_distance;
+use highwater_wire::v1::CompatibilityLevel;
 use litemap::LiteMap;
 
 use super::mirrors::MirrorsSection;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use highwater_proto::typed::{edit_distance, excerpt};
+use highwater_wire::typed::{edit_distance, excerpt};
 
 use super::addresses::check_reachable;
 use super::keys::{parse_choice, parse_path, parse_text};

@@ -1,6 +1,6 @@
 //! The `schemas.*` keys: the schema registry's REST listener and its default compatibility level.
 
-use highwater_proto::v1::CompatibilityLevel;
+use highwater_wire::v1::CompatibilityLevel;
 
 use super::{Config, split_address};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use highwater_proto::{bounded, typed};
+use highwater_wire::{bounded, typed};
 
 use super::mirrors::{SourceKey, misplaced_property};
 use super::{ConfigError, Origin, keys, traces};

@@ -70,7 +70,7 @@ impl Config {
 /// Parses `web.hosts`: comma-separated host names without a port.
 pub(super) fn parse_hosts(text: &str) -> Result<Vec<String>, String> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    let entries = text.split(',').map(|host| highwater_proto::typed::value(host).to_lowercase());
+    let entries = text.split(',').map(|host| highwater_wire::typed::value(host).to_lowercase());
     let hosts: Vec<String> = entries.filter(|host| !host.is_empty()).collect();
     match hosts.iter().find(|host| !host.bytes().all(is_legal)) {
         Some(host) => Err(format!(
@@ -82,7 +82,7 @@ pub(super) fn parse_hosts(text: &str) -> Result<Vec<String>, String> {
 
 /// Parses `web.origins`: comma-separated origins, or `*`.
 pub(super) fn parse_origins(text: &str) -> Result<Vec<String>, String> {
-    let entries = text.split(',').map(highwater_proto::typed::value).filter(|it| !it.is_empty());
+    let entries = text.split(',').map(highwater_wire::typed::value).filter(|it| !it.is_empty());
     let parse = |entry: &str| {
         serialized_origin(entry).ok_or_else(|| {
             "expected * or origins with a scheme and without a path, for example \

@@ -1,6 +1,6 @@
 //! DescribeAcls, CreateAcls and DeleteAcls, on the rules that `broker-cli user` shows.
 
-use highwater_proto::internal::{RightImage, RuleFilter};
+use highwater_wire::internal::{RightImage, RuleFilter};
 
 use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use super::{Kafka, errors};

@@ -3,7 +3,7 @@
 //! The code alone decides whether a client retries, refreshes its metadata or gives up, so a wrong
 //! one can lose records or stop a service.
 
-use highwater_proto::batch::BatchError;
+use highwater_wire::batch::BatchError;
 
 use crate::error::{Argument, BrokerError, CapacityLimit, TransactionErrorKind};
 use crate::groups::classic::ClassicError;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::batch::{MessageFormat, gap_marker};
+use highwater_wire::batch::{MessageFormat, gap_marker};
 
 use super::throttle::throttle_time_ms;
 use super::topic_key::{code_of, partition_number, read_topic_name};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use highwater_proto::batch::{BATCH_BYTES_MAX, BatchHeader, HEADER_BYTES, MessageFormat};
-use highwater_proto::v1;
+use highwater_wire::batch::{BATCH_BYTES_MAX, BatchHeader, HEADER_BYTES, MessageFormat};
+use highwater_wire::v1;
 
 use super::request::{Request, ResponseResult};
 use super::sequences::ReceivedBatch;

@@ -3,7 +3,7 @@
 //! Raft numbers entries from 1 and Kafka numbers records from 0, so the index of the last entry is
 //! also the offset after it.
 
-use highwater_proto::internal::{DescribeQuorumResponse, QuorumReplica};
+use highwater_wire::internal::{DescribeQuorumResponse, QuorumReplica};
 use uuid::Uuid;
 
 use super::acls::Failure;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::internal::AlterQuota;
-use highwater_proto::v1;
+use highwater_wire::internal::AlterQuota;
+use highwater_wire::v1;
 
 use super::acls::{Failure, cluster_failure, write_error};
 use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchHeader, sequence_add};
+use highwater_wire::batch::{BatchHeader, sequence_add};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -197,7 +197,7 @@ fn is_after(sequence: i32, other: i32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::batch::{BatchBuilder, Compression};
+    use highwater_wire::batch::{BatchBuilder, Compression};
 
     use super::ClientSoftware::{Java, Librdkafka, Other};
     use super::EarlierBatches::{Failed, Pending, Settled};

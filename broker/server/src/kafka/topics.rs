@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use uuid::Uuid;
 use v1::position::{At, End};
 

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use highwater_proto::v1::{self, TransactionState};
+use highwater_wire::v1::{self, TransactionState};
 
 use super::topic_key::{partition_number, read_topic_partitions};
 use super::transactions::{PartitionCodes, read_producer};

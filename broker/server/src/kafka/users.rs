@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::ScramImage;
+use highwater_wire::internal::ScramImage;
 
 use super::acls::{Failure, cluster_failure, write_error};
 use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};

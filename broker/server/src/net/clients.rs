@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use highwater_proto::internal::ConnectedClient;
+use highwater_wire::internal::ConnectedClient;
 use parking_lot::Mutex;
 
 /// What the connections of one client have in common.

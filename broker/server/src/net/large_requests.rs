@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use highwater_proto::batch::BATCH_BYTES_MAX;
+use highwater_wire::batch::BATCH_BYTES_MAX;
 use tokio::sync::{oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
 

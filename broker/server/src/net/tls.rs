@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::pem;
 use highwater_transport::http1::tls_connector;
+use highwater_wire::pem;
 use parking_lot::{Mutex, RwLock};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -81,7 +81,7 @@ impl ConfiguredFile {
     }
 
     fn read(&self) -> Result<Vec<u8>, TlsFileError> {
-        std::fs::File::open(&self.path).and_then(highwater_proto::bounded::read_config).map_err(
+        std::fs::File::open(&self.path).and_then(highwater_wire::bounded::read_config).map_err(
             |error| {
                 self.unusable(format_args!(
                     "cannot be read: {error}{}; specify a PEM file that the broker's user can read",

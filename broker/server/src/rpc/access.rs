@@ -1,9 +1,9 @@
 //! AccessService and ClientQuotaService of one listener. Authorization and validation are in
 //! [`crate::service`].
 
-use highwater_proto::internal::AlterQuota;
-use highwater_proto::permission::{KIND_MAX_HEADER, ResourceType};
-use highwater_proto::{quota_mask, v1};
+use highwater_wire::internal::AlterQuota;
+use highwater_wire::permission::{KIND_MAX_HEADER, ResourceType};
+use highwater_wire::{quota_mask, v1};
 use tonic::{Request, Response, Status};
 
 use super::caller_of;

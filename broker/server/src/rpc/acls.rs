@@ -1,8 +1,8 @@
 //! AclService, PrincipalService and AuditService: converts their messages and calls
 //! [`crate::service`].
 
-use highwater_proto::internal::RightImage;
-use highwater_proto::v1;
+use highwater_wire::internal::RightImage;
+use highwater_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::caller_of;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use prost::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

@@ -1,6 +1,6 @@
 //! BackupService and BackupVisibilityService of one listener.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::caller_of;

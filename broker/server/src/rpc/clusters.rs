@@ -2,9 +2,9 @@
 //! and permissions are in [`crate::service`].
 
 use futures::StreamExt;
-use highwater_proto::admin_socket::NETWORK_ADDRESSES_KEY;
-use highwater_proto::v1;
 use highwater_transport::grpc::UNOPTIMIZED_HEADER;
+use highwater_wire::admin_socket::NETWORK_ADDRESSES_KEY;
+use highwater_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::caller_of;

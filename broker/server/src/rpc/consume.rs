@@ -1,9 +1,9 @@
 //! ConsumerService, FilteredConsumerService, BacklogService and EpochService of one listener. The
 //! Subscribe stream is in `subscribe`.
 
-use highwater_proto::isolation::{self, Isolation};
-use highwater_proto::v1;
 use highwater_transport::grpc;
+use highwater_wire::isolation::{self, Isolation};
+use highwater_wire::v1;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::calls::{Calls, ResponseStream};

@@ -1,6 +1,6 @@
 //! DryRunService of one listener. The rules and permissions are in [`crate::service`].
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::calls::Calls;

@@ -1,8 +1,8 @@
 //! GroupService and ShareGroupService of one listener. The Join stream is in `membership`.
 
-use highwater_proto::coverage::COVERAGE_KEY;
-use highwater_proto::v1;
-use highwater_proto::v1::loss_service_preview_request::Change;
+use highwater_wire::coverage::COVERAGE_KEY;
+use highwater_wire::v1;
+use highwater_wire::v1::loss_service_preview_request::Change;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::calls::{Calls, ResponseStream};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use highwater_proto::responder::RESPONDER_HEADER;
-use highwater_proto::{client_id, v1};
+use highwater_wire::responder::RESPONDER_HEADER;
+use highwater_wire::{client_id, v1};
 use http::request::Parts;
 use http::{Request, header};
 

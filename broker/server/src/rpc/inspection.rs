@@ -1,7 +1,7 @@
 //! InspectionService and LossService of one listener. The rules and permissions are in
 //! [`crate::service`].
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::caller_of;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::deletion::WARNING_KEY;
-use highwater_proto::v1;
+use highwater_wire::deletion::WARNING_KEY;
+use highwater_wire::v1;
 use http::HeaderMap;
 use tonic::{Response, Status};
 
@@ -46,7 +46,7 @@ impl ListenerContext {
     /// Returns a node's address on the listener of the same name, or else on its default listener.
     pub(super) fn node_address(&self, node: &NodeView) -> String {
         if &*self.listener == FORWARDING_LISTENER {
-            return highwater_proto::admin_socket::node_address(node.id);
+            return highwater_wire::admin_socket::node_address(node.id);
         }
         if self.listener.starts_with("unix:") {
             // Admin socket clients stay on this node, which forwards requests to the others.

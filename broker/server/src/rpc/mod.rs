@@ -101,8 +101,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 // A node must be able to forward every request that it accepts.
-const _: () =
-    assert!(highwater_proto::batch::LARGE_MESSAGE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);
+const _: () = assert!(highwater_wire::batch::LARGE_MESSAGE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);
 
 // A partition's snapshot is one message, which also lists its members and compacted segments.
 const _: () = assert!(2 * crate::service::STATE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);

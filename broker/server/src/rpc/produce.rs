@@ -1,8 +1,8 @@
 //! ProducerService and ConditionalProducerService: the unary calls are implemented in
 //! [`crate::service`], and the streams in `produce_stream`.
 
-use highwater_proto::{transaction, v1};
 use highwater_transport::grpc;
+use highwater_wire::{transaction, v1};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::calls::{Calls, ResponseStream};

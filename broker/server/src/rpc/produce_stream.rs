@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::{join, poll_immediate};
 use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt, StreamExt};
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
 use v1::conditional_stream_request::Message as Request;
@@ -229,7 +229,7 @@ impl Reader {
             broker: Some(self.context.service.cluster().broker_info()),
             producer_id,
             producer_epoch: 0,
-            batch_bytes_max: u32::try_from(highwater_proto::batch::BATCH_BYTES_MAX)
+            batch_bytes_max: u32::try_from(highwater_wire::batch::BATCH_BYTES_MAX)
                 .unwrap_or(u32::MAX),
             in_flight_bytes_max: self.in_flight.connection_bytes_max(),
         };

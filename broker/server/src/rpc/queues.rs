@@ -1,8 +1,8 @@
 //! QueueService, QueueAdminService, QueueFilterService and DeadLetterService of one listener. The
 //! Work stream is in `work`, and the rules and permissions are in [`crate::service`].
 
-use highwater_proto::v1;
-use highwater_proto::v1::loss_service_preview_request::Change;
+use highwater_wire::v1;
+use highwater_wire::v1::loss_service_preview_request::Change;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 

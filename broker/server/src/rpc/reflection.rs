@@ -21,7 +21,7 @@ pub(super) fn with_reflection(others: CallHandler) -> CallHandler {
 fn routes() -> Routes {
     let builder = || {
         tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(highwater_proto::PUBLIC_DESCRIPTORS)
+            .register_encoded_file_descriptor_set(highwater_wire::PUBLIC_DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             // Tools such as grpcurl decode the details of an error with these.
             .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)

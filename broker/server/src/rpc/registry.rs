@@ -1,7 +1,7 @@
 //! RegistryService of one listener. The rules and permissions are in [`crate::service`].
 
 use futures::StreamExt;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::caller_of;

@@ -1,7 +1,7 @@
 //! Identifies this node to the clients that ask, and rejects calls that are meant for another
-//! cluster. [`highwater_proto::responder`] describes the headers.
+//! cluster. [`highwater_wire::responder`] describes the headers.
 
-use highwater_proto::responder::{self, ANY_CLUSTER, EXPECTED_CLUSTER_HEADER};
+use highwater_wire::responder::{self, ANY_CLUSTER, EXPECTED_CLUSTER_HEADER};
 use http::{HeaderMap, HeaderValue};
 
 use crate::error::BrokerError;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -193,7 +193,7 @@ pub(super) fn code_name(code: Code) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::batch::BatchError;
+    use highwater_wire::batch::BatchError;
 
     use super::*;
     use crate::cluster::peer::PeerError;

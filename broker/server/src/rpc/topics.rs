@@ -1,7 +1,7 @@
 //! TopicService of one listener. The rules and permissions are in [`crate::service`].
 
-use highwater_proto::deletion::DELETION_KEY;
-use highwater_proto::v1;
+use highwater_wire::deletion::DELETION_KEY;
+use highwater_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::calls::Calls;

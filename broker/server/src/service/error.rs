@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::cluster::NodeId;
 use crate::cluster::forwarding::AttemptError;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::ForwardedRequest;
-use highwater_proto::internal::forwarded_request::Call;
+use highwater_wire::internal::ForwardedRequest;
+use highwater_wire::internal::forwarded_request::Call;
 use prost::Message;
 
 use super::error::{CallError, from_leader};

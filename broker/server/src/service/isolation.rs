@@ -1,6 +1,6 @@
 //! Maps a reader's isolation level to what a replica returns to it.
 
-pub(crate) use highwater_proto::isolation::Isolation;
+pub(crate) use highwater_wire::isolation::Isolation;
 
 use crate::replica::Visibility;
 

@@ -50,7 +50,7 @@ mod wiring;
 
 use std::sync::Arc;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::watch;
 
 use self::access::AccessService;

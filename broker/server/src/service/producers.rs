@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use highwater_proto::internal::TopicProducer;
+use highwater_wire::internal::TopicProducer;
 use parking_lot::Mutex;
 
 use crate::access::{AuthMethod, CLIENT_ID_BYTES_MAX, Principal};

@@ -35,7 +35,7 @@ use axum::Router;
 use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodFilter;
-use highwater_proto::duration;
+use highwater_wire::duration;
 
 use super::ask::{ASK_PATH, ask};
 use super::http_error::HttpError;

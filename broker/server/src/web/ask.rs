@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use v1::answer::Outcome;
 use v1::ask_all_response::Message as AskAllMessage;
 

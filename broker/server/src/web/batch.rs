@@ -3,10 +3,10 @@
 use std::fmt;
 
 use bytes::Bytes;
-use highwater_proto::event_json::{
+use highwater_wire::event_json::{
     self, ChosenSchemas, ErrorKind, Event, Location, Parser, SourceSchema, Warning,
 };
-use highwater_proto::{media_type, v1};
+use highwater_wire::{media_type, v1};
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 

@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
-use highwater_proto::batch::LARGE_RECORD_BYTES_MAX;
+use highwater_wire::batch::LARGE_RECORD_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
-use highwater_proto::client_id;
+use highwater_wire::client_id;
 
 use super::Web;
 use super::http_error::HttpError;

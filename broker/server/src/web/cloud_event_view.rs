@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use base64::engine::general_purpose::STANDARD;
 use base64::read::DecoderReader;
-use highwater_proto::cloud_event::{SPEC_VERSION, conform};
-use highwater_proto::timestamp::rfc3339;
-use highwater_proto::views::record::Base64;
-use highwater_proto::{media_type, v1};
+use highwater_wire::cloud_event::{SPEC_VERSION, conform};
+use highwater_wire::timestamp::rfc3339;
+use highwater_wire::views::record::Base64;
+use highwater_wire::{media_type, v1};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 

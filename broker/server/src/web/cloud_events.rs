@@ -11,7 +11,7 @@ use axum::http::{HeaderMap, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use highwater_proto::{media_type, v1};
+use highwater_wire::{media_type, v1};
 use percent_encoding::percent_decode_str;
 use serde_json::value::RawValue;
 

@@ -1,8 +1,8 @@
 //! Parses and formats positions in a topic: `start`, `end`, an offset, `@TIME`, or a cursor.
 
-use highwater_proto::timestamp;
-use highwater_proto::v1::Position;
-use highwater_proto::v1::position::{At, End, Start};
+use highwater_wire::timestamp;
+use highwater_wire::v1::Position;
+use highwater_wire::v1::position::{At, End, Start};
 
 use super::http_error::HttpError;
 use crate::service::{Cursor, StartPosition};

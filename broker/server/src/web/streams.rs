@@ -12,7 +12,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::stream::{self, StreamExt};
 use highwater_filter::Filter;
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::Web;
 use super::caller::Caller;

@@ -2,9 +2,9 @@
 //! `broker-cli consume -o json`, and are equally stable.
 
 use bytes::Bytes;
-use highwater_proto::event_json::ValueFormat;
-use highwater_proto::v1;
-use highwater_proto::views::record::{HeaderView, Text};
+use highwater_wire::event_json::ValueFormat;
+use highwater_wire::v1;
+use highwater_wire::views::record::{HeaderView, Text};
 use serde::Serialize;
 use serde_json::value::RawValue;
 

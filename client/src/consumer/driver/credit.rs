@@ -8,8 +8,8 @@
 //! - A stream keeps the larger share that it was granted when there were fewer streams until it has
 //!   used it up. At worst, this doubles the budget.
 
-use highwater_proto::v1;
-use highwater_proto::v1::subscribe_request::Message as Request;
+use highwater_wire::v1;
+use highwater_wire::v1::subscribe_request::Message as Request;
 
 use super::Driver;
 

@@ -1,12 +1,12 @@
 //! Validates a partition's position when `cluster recover` may have truncated the log before it.
 //!
 //! The driver looks up where the position's leader epoch ends, and does not read the partition
-//! while that lookup is in flight. [`highwater_proto::epochs`] defines when a lookup is needed.
+//! while that lookup is in flight. [`highwater_wire::epochs`] defines when a lookup is needed.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use highwater_proto::epochs::last_before_recovery;
+use highwater_wire::epochs::last_before_recovery;
 use tonic::Code;
 
 use super::Driver;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::{DeliveryId, Membership, State};
 use crate::error::{ConsumeError, Refusal};

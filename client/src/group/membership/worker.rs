@@ -1,6 +1,6 @@
 //! What a worker needs from its member, beyond what an application's stream does.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::{DeliveryId, Membership};
 use crate::group::finished::Anchor;

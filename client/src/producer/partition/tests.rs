@@ -1,6 +1,6 @@
 //! Tests of the sequence and ordering rules.
 
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
 use tonic::Code;
 
 use super::*;

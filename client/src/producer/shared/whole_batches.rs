@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater_proto::batch::{BatchBuilder, BatchError, BatchLimits};
-use highwater_proto::conditions::{SeveralPartitions, common_partition};
+use highwater_wire::batch::{BatchBuilder, BatchError, BatchLimits};
+use highwater_wire::conditions::{SeveralPartitions, common_partition};
 use tonic::Code;
 
 use super::{Shared, no_such_partition};

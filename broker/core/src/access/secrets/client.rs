@@ -80,7 +80,7 @@ impl ScramProof {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::UserImage;
+    use highwater_wire::internal::UserImage;
 
     use super::super::{Scram, hash_password};
     use super::*;

@@ -3,12 +3,12 @@
 //! Deterministic: from feature level 6 on the metadata state machine runs this, so that concurrent
 //! edits cannot overwrite each other or break an invariant between them.
 
-use highwater_proto::internal::edit_access::Edit;
-use highwater_proto::internal::{
+use highwater_wire::internal::edit_access::Edit;
+use highwater_wire::internal::{
     AddKey, AlterQuota, AlterScram, ChangeAccess, PutUser, RevokeKey, RightImage, ScramImage,
     UserImage,
 };
-use highwater_proto::v1::{AuthState, Quota};
+use highwater_wire::v1::{AuthState, Quota};
 
 use super::{Access, CLIENT_ID_BYTES_MAX, filter_matches};
 use crate::access::{GROUP_PREFIX, NAME_BYTES_MAX, USER_PREFIX, secrets};
@@ -228,7 +228,7 @@ impl Access {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::{KeyImage, RuleFilter, RuleFilters, Rules};
+    use highwater_wire::internal::{KeyImage, RuleFilter, RuleFilters, Rules};
 
     use super::*;
     use crate::access::rights::{CLUSTER, CLUSTER_NAME, Operation};

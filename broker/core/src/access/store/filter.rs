@@ -1,6 +1,6 @@
 //! Selecting ACL rules by Kafka's filters.
 
-use highwater_proto::internal::{RightImage, RuleFilter};
+use highwater_wire::internal::{RightImage, RuleFilter};
 
 use crate::access::rights::{ANY, is_native_type};
 

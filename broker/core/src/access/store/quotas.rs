@@ -1,6 +1,6 @@
 //! The stored quotas, and the rules that select a request's quota. Both follow Kafka (KIP-55).
 
-use highwater_proto::v1::{ClientQuota, Quota};
+use highwater_wire::v1::{ClientQuota, Quota};
 
 use crate::shared_map::SharedMap;
 

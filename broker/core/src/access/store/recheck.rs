@@ -2,9 +2,9 @@
 //!
 //! The metadata state machine calls this, so it reads no clock. The node checks expiry itself.
 
-use highwater_proto::internal::Authorization;
-use highwater_proto::internal::authorization::Credential;
-use highwater_proto::v1::AuthState;
+use highwater_wire::internal::Authorization;
+use highwater_wire::internal::authorization::Credential;
+use highwater_wire::v1::AuthState;
 
 use super::Access;
 use crate::access::rights::Operation;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::internal::SessionImage;
+use highwater_wire::internal::SessionImage;
 
 use crate::shared_map::SharedMap;
 
@@ -69,7 +69,7 @@ impl FromIterator<SessionImage> for Sessions {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::SessionGroups;
+    use highwater_wire::internal::SessionGroups;
     use proptest::prelude::*;
 
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::{KeyImage, UserImage};
+use highwater_wire::internal::{KeyImage, UserImage};
 
 use crate::shared_map::SharedMap;
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     ConfirmFoundingRequest, Founding, FoundingMember, GetFoundingStateRequest,
     GetFoundingStateResponse, PromiseFoundingRequest,
 };

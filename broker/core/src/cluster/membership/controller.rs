@@ -9,8 +9,8 @@ pub(in crate::cluster) mod plan;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     AdmitNode, DrainNode, GetFoundingStateRequest, MetadataVoterSet, NodeImage, RetireNode,
 };
 

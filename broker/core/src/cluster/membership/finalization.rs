@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::RaiseFeatureLevel;
-use highwater_proto::internal::metadata_command::Command;
+use highwater_wire::internal::RaiseFeatureLevel;
+use highwater_wire::internal::metadata_command::Command;
 
 use crate::cluster::NodeId;
 use crate::cluster::node::Node;

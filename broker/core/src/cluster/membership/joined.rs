@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater_proto::internal::{JoinClusterResponse, MetadataImage, NodeImage};
 use highwater_storage::{Disk, StorageError};
+use highwater_wire::internal::{JoinClusterResponse, MetadataImage, NodeImage};
 use prost::Message;
 
 use crate::cluster::METADATA_GROUP;

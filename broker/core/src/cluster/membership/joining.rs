@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_storage::StorageError;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     JoinClusterRequest, JoinClusterResponse, JoinNode, ReplaceMetadataReplica,
 };
-use highwater_storage::StorageError;
 
 use crate::cluster::NodeId;
 use crate::cluster::node::Node;

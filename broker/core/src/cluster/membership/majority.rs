@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     GetMembersRequest, GetMembersResponse, GetPartitionsRequest, GroupMember, GroupMembers,
 };
 

@@ -1,6 +1,6 @@
 //! The metadata leader's report on the replicas of the metadata group.
 
-use highwater_proto::internal::{DescribeQuorumResponse, QuorumReplica};
+use highwater_wire::internal::{DescribeQuorumResponse, QuorumReplica};
 
 use crate::cluster::node::Node;
 use crate::cluster::{METADATA_GROUP, NodeId};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::RollbackWindow;
 use highwater_storage::StorageError;
+use highwater_wire::internal::RollbackWindow;
 use parking_lot::Mutex;
 
 use crate::cluster::options::{NodeConfig, NodeDeps};

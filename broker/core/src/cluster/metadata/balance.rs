@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     BalanceImage, Departure, MetadataOutcome, MoveCause, ReassignPartition, ReassignPartitions,
     SetMaintenance,
 };
-use highwater_proto::v1::MoveReason;
+use highwater_wire::v1::MoveReason;
 
 use super::Metadata;
 use super::nodes::no_such_node;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     Authorization, EditAccess, MetadataCommand, MetadataOutcome, TopicLimits,
 };
 
@@ -82,10 +82,10 @@ impl Metadata {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::edit_access::Edit;
-    use highwater_proto::internal::metadata_command::Command;
-    use highwater_proto::internal::{self, AddKey, KeyImage, RequestId, RevokeKey, Rules};
-    use highwater_proto::v1::{self, AuthState};
+    use highwater_wire::internal::edit_access::Edit;
+    use highwater_wire::internal::metadata_command::Command;
+    use highwater_wire::internal::{self, AddKey, KeyImage, RequestId, RevokeKey, Rules};
+    use highwater_wire::v1::{self, AuthState};
     use prost::Message;
 
     use super::super::tests::{apply, create, machine};

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::epochs::RECOVERY_STEP;
-use highwater_proto::internal::EpochFloorsImage;
+use highwater_wire::epochs::RECOVERY_STEP;
+use highwater_wire::internal::EpochFloorsImage;
 
 use crate::shared_map::SharedMap;
 

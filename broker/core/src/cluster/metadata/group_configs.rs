@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::{MetadataOutcome, SetGroupConfig};
+use highwater_wire::internal::{MetadataOutcome, SetGroupConfig};
 
 use super::{Metadata, outcome};
 use crate::access::dead_letters::update_users;
@@ -82,8 +82,8 @@ pub(super) fn from_image(image: Vec<SetGroupConfig>) -> SharedMap<String, GroupC
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::metadata_command::Command;
-    use highwater_proto::internal::{DeadLetterUsers, QueueImage, StoredPrincipal};
+    use highwater_wire::internal::metadata_command::Command;
+    use highwater_wire::internal::{DeadLetterUsers, QueueImage, StoredPrincipal};
 
     use super::super::MetadataMachine;
     use super::super::tests::{apply, create, machine};

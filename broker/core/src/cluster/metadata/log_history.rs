@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::{LogHistoryImage, RecordRecovery};
+use highwater_wire::internal::{LogHistoryImage, RecordRecovery};
 
 use crate::cluster::GroupId;
 

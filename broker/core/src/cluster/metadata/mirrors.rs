@@ -6,9 +6,9 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_proto::internal::change_mirror::Change;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_wire::internal::change_mirror::Change;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     ChangeMirror, CreateTopic, FailMirroredTopic, FinishMirroredTopics, MetadataCommand,
     MetadataOutcome, MirrorImage, StopMirroredTopics,
 };

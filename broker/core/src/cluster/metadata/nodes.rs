@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     FoundingMember, JoinNode, MetadataOutcome, NodeImage, NodeStarted, RaiseFeatureLevel,
     ReplaceMetadataReplica, SetReplicationRates,
 };
@@ -257,7 +257,7 @@ impl Metadata {
             .collect();
         for (group_id, node_ids, reassignments) in affected {
             let replace_node_ids = vec![node];
-            self.reassign(&highwater_proto::internal::ReassignPartition {
+            self.reassign(&highwater_wire::internal::ReassignPartition {
                 group_id,
                 node_ids,
                 replace_node_ids,

@@ -1,6 +1,6 @@
 //! The commands that create, change and delete queues.
 
-use highwater_proto::internal::{DeleteQueue, MetadataOutcome, QueueImage, UpdateQueue};
+use highwater_wire::internal::{DeleteQueue, MetadataOutcome, QueueImage, UpdateQueue};
 
 use super::{Metadata, outcome, unknown_topic};
 use crate::access::dead_letters::update_users;
@@ -63,9 +63,9 @@ impl Metadata {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::metadata_command::Command;
-    use highwater_proto::internal::{AddPartitions, DeleteTopic, PartitionPlacement};
-    use highwater_proto::v1::{Position, position};
+    use highwater_wire::internal::metadata_command::Command;
+    use highwater_wire::internal::{AddPartitions, DeleteTopic, PartitionPlacement};
+    use highwater_wire::v1::{Position, position};
 
     use super::super::tests::{apply, create, machine};
     use super::*;

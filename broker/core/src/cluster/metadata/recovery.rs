@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::{MetadataOutcome, RecoverMetadata};
+use highwater_wire::internal::{MetadataOutcome, RecoverMetadata};
 
 use super::{Metadata, rejected};
 use crate::cluster::view::PartitionView;
@@ -82,8 +82,8 @@ impl Metadata {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::metadata_command::Command;
-    use highwater_proto::internal::{
+    use highwater_wire::internal::metadata_command::Command;
+    use highwater_wire::internal::{
         FinishReassignment, FoundingMember, JoinNode, LeaseProducerIds, ReassignPartition,
     };
 

@@ -4,7 +4,7 @@
 //! A name stays until the topic is created explicitly. It does not expire, because the application
 //! that wanted other settings may publish its first event days later.
 
-use highwater_proto::internal::MetadataOutcome;
+use highwater_wire::internal::MetadataOutcome;
 
 use super::Metadata;
 
@@ -36,8 +36,8 @@ impl Metadata {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::metadata_command::Command;
-    use highwater_proto::internal::{CreateTopic, DeleteTopic, RejectTopic};
+    use highwater_wire::internal::metadata_command::Command;
+    use highwater_wire::internal::{CreateTopic, DeleteTopic, RejectTopic};
 
     use super::super::tests::{apply, create, machine};
     use crate::replica::StateMachine;

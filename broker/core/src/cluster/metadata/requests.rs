@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::{MetadataOutcome, RequestId, RequestImage, RequestsImage};
+use highwater_wire::internal::{MetadataOutcome, RequestId, RequestImage, RequestsImage};
 
 use super::rejected;
 use crate::shared_map::SharedMap;

@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     AddPartitions, AdmitNode, CreateTopic, DeleteTopic, DrainNode, EndLeases, EndedLease,
     FinishReassignment, ForgetTopics, FoundingMember, GrantLease, JoinNode, LeaseProducerIds,
     NodeStarted, PartitionPlacement, RaiseFeatureLevel, ReassignPartition, ReplaceMetadataReplica,
     RetireNode, UpdateTopic,
 };
-use highwater_proto::v1::{MoveReason, ServiceInstance};
+use highwater_wire::v1::{MoveReason, ServiceInstance};
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -194,14 +194,14 @@ impl Clients {
                 Some(Command::ForgetTopics(ForgetTopics { topic_ids }))
             }
             98 => state.topics.partitions().next().map(|partition| {
-                Command::RecordRecovery(highwater_proto::internal::RecordRecovery {
+                Command::RecordRecovery(highwater_wire::internal::RecordRecovery {
                     group_id: partition.group,
                     leader_epoch: random.random_range(1_000..5_000),
                     end_offset: random.random_range(0..100),
                 })
             }),
             99 => {
-                Some(Command::SetReplicationRates(highwater_proto::internal::SetReplicationRates {
+                Some(Command::SetReplicationRates(highwater_wire::internal::SetReplicationRates {
                     node_id,
                     set: [(crate::cluster::RATE_KEYS[0].to_owned(), random.random_range(0..1_000))]
                         .into(),

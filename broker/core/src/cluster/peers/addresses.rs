@@ -8,7 +8,7 @@
 
 use std::collections::HashMap;
 
-use highwater_proto::internal::{FoundingMember, NodeImage};
+use highwater_wire::internal::{FoundingMember, NodeImage};
 use litemap::LiteMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::internal::GetFoundingStateRequest;
+use highwater_wire::internal::GetFoundingStateRequest;
 
 use crate::cluster::node::Node;
 

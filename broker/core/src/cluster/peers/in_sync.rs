@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::{InSyncReplicas, LeaderStatus, OfflineReplicas, PeerBatch};
+use highwater_wire::internal::{InSyncReplicas, LeaderStatus, OfflineReplicas, PeerBatch};
 use parking_lot::Mutex;
 
 use super::leadership::{InSyncSet, InSyncSets};

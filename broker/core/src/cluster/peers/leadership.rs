@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use highwater_proto::internal::LeaderStatus;
+use highwater_wire::internal::LeaderStatus;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

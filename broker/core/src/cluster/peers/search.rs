@@ -4,9 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::internal::{
-    FoundingMember, GetFoundingStateRequest, GetFoundingStateResponse,
-};
+use highwater_wire::internal::{FoundingMember, GetFoundingStateRequest, GetFoundingStateResponse};
 
 use crate::backoff::Backoff;
 use crate::cluster::node::Node;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::NodeStatus;
+use highwater_wire::internal::NodeStatus;
 
 use super::statuses::NodeStatuses;
 use crate::cluster::NodeId;
@@ -58,7 +58,7 @@ fn is_silent(status: &NodeStatus, node: NodeId) -> bool {
 mod tests {
     use std::sync::Arc;
 
-    use highwater_proto::internal::SilentPeer;
+    use highwater_wire::internal::SilentPeer;
 
     use super::*;
 

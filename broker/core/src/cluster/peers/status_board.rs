@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use highwater_proto::internal::NodeStatus;
+use highwater_wire::internal::NodeStatus;
 use parking_lot::Mutex;
 
 use crate::cluster::NodeId;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use highwater_proto::internal::{NodeStatus, PeerBatch, SilentPeer};
+use highwater_wire::internal::{NodeStatus, PeerBatch, SilentPeer};
 
 use super::statuses::NodeStatuses;
 use crate::cluster::NodeId;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::{NodeStatus, SilentPeer};
+use highwater_wire::internal::{NodeStatus, SilentPeer};
 
 use crate::cluster::NodeId;
 use crate::cluster::membership::majority::format_list;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{ReassignPartitions, SetMaintenance};
-use highwater_proto::v1::{self, MoveReason};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{ReassignPartitions, SetMaintenance};
+use highwater_wire::v1::{self, MoveReason};
 
 use super::moves::{Balancer, Move};
 use super::replication::{CONCURRENT_PROPOSALS_MAX, ReplicaSet};

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_proto::v1::MoveReason;
+use highwater_wire::v1::MoveReason;
 
 use super::{ClusterState, arriving};
 use crate::cluster::metadata::balance::BALANCE_LEVEL;

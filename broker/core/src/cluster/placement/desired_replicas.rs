@@ -5,7 +5,7 @@
 //!
 //! No command's outcome depends on the stored counts, so older nodes can safely ignore them.
 
-use highwater_proto::internal::ReassignPartition;
+use highwater_wire::internal::ReassignPartition;
 
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;

@@ -197,7 +197,7 @@ fn preferred_elsewhere(metadata: &Metadata, own: NodeId) -> Vec<(GroupId, NodeId
 mod tests {
     use std::collections::BTreeMap;
 
-    use highwater_proto::internal::NodeImage;
+    use highwater_wire::internal::NodeImage;
 
     use super::*;
     use crate::cluster::{PartitionView, TopicView};

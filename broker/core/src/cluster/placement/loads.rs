@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::ReplicaLoad;
+use highwater_wire::internal::ReplicaLoad;
 use parking_lot::Mutex;
 
 use super::arriving;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use highwater_proto::internal::{MoveCause, ReassignPartition};
-use highwater_proto::v1::MoveReason;
+use highwater_wire::internal::{MoveCause, ReassignPartition};
+use highwater_wire::v1::MoveReason;
 
 use super::ClusterState;
 use crate::cluster::metadata::balance::is_for_balance;

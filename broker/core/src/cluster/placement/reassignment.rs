@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{FinishReassignment, ReassignPartition};
-use highwater_proto::v1::MoveReason;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{FinishReassignment, ReassignPartition};
+use highwater_wire::v1::MoveReason;
 use tokio::sync::Semaphore;
 
 use super::desired_replicas;

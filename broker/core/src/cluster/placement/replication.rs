@@ -3,9 +3,9 @@
 //! Both only commit new targets. `reassignment` moves the data.
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_proto::internal::ReassignPartition;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::v1::MoveReason;
+use highwater_wire::internal::ReassignPartition;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::v1::MoveReason;
 
 use super::moves::cause;
 use super::{ClusterState, desired_replicas};

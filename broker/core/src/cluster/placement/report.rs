@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::v1::{self, MoveReason};
+use highwater_wire::v1::{self, MoveReason};
 
 use super::caution::{Pause, Wait, WideOutage};
 use super::moves::{Balancer, Plan, Stuck};

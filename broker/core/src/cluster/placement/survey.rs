@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::internal::{GetMembersRequest, GetMembersResponse, ReplicaLoad};
+use highwater_wire::internal::{GetMembersRequest, GetMembersResponse, ReplicaLoad};
 
 use super::loads::{Loads, Traffic};
 use super::{ClusterState, arriving};

@@ -12,8 +12,8 @@ mod shaper;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{PeerBatch, SetReplicationRates};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{PeerBatch, SetReplicationRates};
 
 use self::kafka::kafka_rate;
 use self::rates::Side;

@@ -1,7 +1,7 @@
 //! Chooses the nodes that gain or lose a replica of one partition, with one order of preference for
 //! new partitions, removals, replacements and racks.
 
-use highwater_proto::v1::MoveReason;
+use highwater_wire::v1::MoveReason;
 
 use super::layout::{Layout, Node, Partition, Room};
 use crate::cluster::NodeId;

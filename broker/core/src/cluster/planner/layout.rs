@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use highwater_proto::v1::MoveReason;
+use highwater_wire::v1::MoveReason;
 
 use crate::cluster::{GroupId, NodeId};
 

@@ -1,8 +1,8 @@
 //! Proposes edits of users, rules and quotas, in the form that the cluster's feature level allows.
 
-use highwater_proto::internal::edit_access::Edit;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{ChangeAccess, EditAccess, RightImage};
+use highwater_wire::internal::edit_access::Edit;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{ChangeAccess, EditAccess, RightImage};
 
 use super::commands::command;
 use crate::access::Access;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     self, Authorization, MetadataCommand, MetadataOutcome, PartitionPlacement,
     ProposeMetadataRequest, RequestId, TopicLimits,
 };

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::edit_access::Edit;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{AddPartitions, CreateTopic, EditAccess, PartitionPlacement};
+use highwater_wire::internal::edit_access::Edit;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{AddPartitions, CreateTopic, EditAccess, PartitionPlacement};
 
 use super::commands::{check_level, check_partitions, command, needed_level, outcome_to_result};
 use crate::cluster::metadata::{CHECKED_COMMANDS_LEVEL, Metadata};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use highwater_proto::internal::change_mirror::Change;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_wire::internal::change_mirror::Change;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     ChangeMirror, CreateTopic, FailMirroredTopic, FinishMirroredTopics, MetadataCommand,
     MirrorImage, MirrorSurvey, SetMirrorPatterns, UpdateTopic,
 };

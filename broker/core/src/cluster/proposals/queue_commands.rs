@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::update_queue::Kept;
-use highwater_proto::internal::{DeadLetterUsers, DeleteQueue, SetGroupConfig, UpdateQueue};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::update_queue::Kept;
+use highwater_wire::internal::{DeadLetterUsers, DeleteQueue, SetGroupConfig, UpdateQueue};
 
 use super::commands::command;
 use crate::cluster::node::Node;

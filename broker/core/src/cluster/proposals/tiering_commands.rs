@@ -1,6 +1,6 @@
 //! Proposes changes to the metadata of tiered storage.
 
-use highwater_proto::internal::metadata_command::Command;
+use highwater_wire::internal::metadata_command::Command;
 
 use super::commands::command;
 use crate::cluster::node::Node;

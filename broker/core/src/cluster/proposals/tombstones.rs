@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{ForgetTopics, GetFoundingStateRequest};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{ForgetTopics, GetFoundingStateRequest};
 use litemap::LiteMap;
 
 use super::commands::command;

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use highwater_proto::internal::{Fence, PeerBatch, SavedFences};
 use highwater_storage::{Disk, StorageError};
+use highwater_wire::internal::{Fence, PeerBatch, SavedFences};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
@@ -180,8 +180,8 @@ impl Fences {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::{AppendedAck, GroupMessage, Quiesce, RaftMessage};
     use highwater_storage::SimDisk;
+    use highwater_wire::internal::{AppendedAck, GroupMessage, Quiesce, RaftMessage};
 
     use super::*;
 

@@ -9,8 +9,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::internal::{Fence, GetFoundingStateResponse, PeerBatch};
 use highwater_storage::StorageError;
+use highwater_wire::internal::{Fence, GetFoundingStateResponse, PeerBatch};
 
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;

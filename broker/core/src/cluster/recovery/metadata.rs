@@ -4,9 +4,9 @@
 //! commits `RecoverMetadata` before any other command. After a crash, it repeats that commit. Every
 //! other node then replaces its replica with the one that `RecoverMetadata` assigned to it.
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{GetFoundingStateResponse, JoinClusterResponse, RecoverMetadata};
 use highwater_storage::Identity;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{GetFoundingStateResponse, JoinClusterResponse, RecoverMetadata};
 
 use super::recovery_error;
 use crate::cluster::membership::majority::format_list;

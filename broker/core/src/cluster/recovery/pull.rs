@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_proto::internal::{ReadCompactedRequest, ReadCompactedResponse};
 use highwater_storage::{CompactedReceiver, StagedCompaction};
+use highwater_wire::internal::{ReadCompactedRequest, ReadCompactedResponse};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::cluster::NodeId;

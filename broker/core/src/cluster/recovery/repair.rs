@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_proto::internal::{FetchEntriesRequest, FetchEntriesResponse, LogEntry};
-use highwater_proto::v1::QuarantinedReplica;
 use highwater_storage::{EntryMeta, Origin, Repair, StorageError, StoredEntry};
+use highwater_wire::internal::{FetchEntriesRequest, FetchEntriesResponse, LogEntry};
+use highwater_wire::v1::QuarantinedReplica;
 use tokio::sync::Semaphore;
 
 pub(crate) use self::plan::RepairError;

@@ -3,7 +3,7 @@
 //! Replacement is rate-limited, and requested only when it is safe. The old replica is set aside,
 //! never deleted.
 
-use highwater_proto::internal::{JoinClusterRequest, JoinClusterResponse};
+use highwater_wire::internal::{JoinClusterRequest, JoinClusterResponse};
 
 use super::repair::RepairError;
 use crate::cluster::metadata::Metadata;

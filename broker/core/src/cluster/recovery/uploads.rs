@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_proto::v1::{self, UploadsChoice};
 use highwater_remote::format::{partition_directory, topic_directory};
 use highwater_remote::inventory::{self, StoredPartition};
 use highwater_remote::{Store, StoreError};
+use highwater_wire::v1::{self, UploadsChoice};
 
 use self::plan::{RecoveryPlan, SurvivingCopy};
 use crate::cluster::node::Node;

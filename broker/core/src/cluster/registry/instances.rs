@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{EndLeases, EndedLease, GrantLease};
-use highwater_proto::v1;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{EndLeases, EndedLease, GrantLease};
+use highwater_wire::v1;
 
 use super::{check_instance_key, validate_instance};
 use crate::cluster::METADATA_GROUP;

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use highwater_proto::internal::EndedLease;
+use highwater_wire::internal::EndedLease;
 
 use super::{Lease, Registry};
 

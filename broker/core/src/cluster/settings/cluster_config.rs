@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::SetClusterConfig;
+use highwater_wire::internal::SetClusterConfig;
 
 use crate::cluster::topic_config::changed;
 use crate::error::{Argument, BrokerError, feature_level_message};

@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::{DeadLetterUsers, SetGroupConfig};
-use highwater_proto::typed::{excerpt, suggestion};
+use highwater_wire::internal::{DeadLetterUsers, SetGroupConfig};
+use highwater_wire::typed::{excerpt, suggestion};
 
 use super::cluster_config::{CLUSTER_CONFIG_LEVEL, check_key_level};
 use super::names::check_topic_name;
@@ -153,7 +153,7 @@ impl OffsetReset {
 /// Parses the ISO 8601 durations that Java accepts, `PnDTnHnMn.nS`, except negative ones.
 ///
 /// Kafka defines this grammar, and the text is stored and validated by the metadata state machine.
-/// It therefore cannot follow `highwater_proto::duration`.
+/// It therefore cannot follow `highwater_wire::duration`.
 fn parse_duration(text: &str) -> Option<Duration> {
     let text = text.to_ascii_uppercase();
     let text = text.strip_prefix('P').filter(|rest| !rest.is_empty() && !rest.ends_with('T'))?;

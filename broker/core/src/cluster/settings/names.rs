@@ -1,6 +1,6 @@
 //! Validates user-chosen names, which appear in file names, metrics and URLs.
 
-use highwater_proto::typed::excerpt;
+use highwater_wire::typed::excerpt;
 
 use crate::error::{Argument, BrokerError};
 

@@ -8,9 +8,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use highwater_filter::DeliveryFilter;
-use highwater_proto::quantity::Quantity;
-use highwater_proto::queue::default_dead_letter_topic;
-use highwater_proto::typed::{excerpt, suggestion};
+use highwater_wire::quantity::Quantity;
+use highwater_wire::queue::default_dead_letter_topic;
+use highwater_wire::typed::{excerpt, suggestion};
 
 use super::names::check_topic_name;
 use crate::error::BrokerError;
@@ -250,7 +250,7 @@ fn count(range: RangeInclusive<u32>, text: &str) -> Result<u32, String> {
 }
 
 fn duration(range: RangeInclusive<Duration>, text: &str) -> Result<Duration, String> {
-    let parsed = highwater_proto::duration::parse(text)?;
+    let parsed = highwater_wire::duration::parse(text)?;
     range.contains(&parsed).then_some(parsed).ok_or_else(|| {
         let (min, max) = (format_duration(*range.start()), format_duration(*range.end()));
         format!("'{}' is not a duration from {min} to {max}", excerpt(text))

@@ -1,7 +1,7 @@
 //! The patterns that select a mirror's topics.
 
-use highwater_proto::topic_patterns::{self, EXCLUSION};
-use highwater_proto::typed::excerpt;
+use highwater_wire::topic_patterns::{self, EXCLUSION};
+use highwater_wire::typed::excerpt;
 
 use super::names::check_topic_name;
 use crate::error::BrokerError;

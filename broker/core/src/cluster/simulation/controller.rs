@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{MembersChange, MetadataVoterSet, ReassignPartitions, RetireNode};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{MembersChange, MetadataVoterSet, ReassignPartitions, RetireNode};
 use rand::Rng;
 
 use super::goals;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     AdmitNode, CreateTopic, DeleteTopic, DrainNode, JoinNode, RaiseFeatureLevel, SetMaintenance,
 };
-use highwater_proto::v1::MoveReason;
+use highwater_wire::v1::MoveReason;
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{FinishReassignment, ReplicaLoad};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{FinishReassignment, ReplicaLoad};
 
 use super::world::{World, nodes_of};
 use crate::cluster::placement::leadership::Abdication;

@@ -3,7 +3,7 @@
 use std::ops::{Index, IndexMut, Range};
 use std::sync::Arc;
 
-use highwater_proto::internal::{NodeStatus, SilentPeer};
+use highwater_wire::internal::{NodeStatus, SilentPeer};
 
 use crate::cluster::NodeId;
 use crate::cluster::peers::statuses::NodeStatuses;

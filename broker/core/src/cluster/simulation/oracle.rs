@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_proto::v1::MoveReason;
+use highwater_wire::v1::MoveReason;
 
 use super::STEP_S;
 use super::logs::UNCONFIRMED_AFTER_S;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     CreateTopic, FinishReassignment, Founding, MetadataCommand, PartitionPlacement,
     ReassignPartitions, ReplicaLoad,
 };

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{Founding, FoundingMember, MetadataCommand};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{Founding, FoundingMember, MetadataCommand};
 use prost::Message;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom};

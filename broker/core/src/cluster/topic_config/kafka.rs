@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::typed::excerpt;
+use highwater_wire::typed::excerpt;
 
 use super::{INT_MAX, Kind, LONG_MAX, invalid, tiering, timestamps};
 use crate::error::{BrokerError, feature_level_message};

@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::GetMembersRequest;
-use highwater_proto::v1::AuthState;
+use highwater_wire::internal::GetMembersRequest;
+use highwater_wire::v1::AuthState;
 
 use crate::backoff::Backoff;
 use crate::cluster::METADATA_GROUP;

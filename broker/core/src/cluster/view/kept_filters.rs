@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use highwater_filter::DeliveryFilter;
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::error::BrokerError;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     MirrorImage, MirrorSurvey, MirrorSwitch, MirroredTopicImage, StopMirroredTopics,
     SuspendedSetting,
 };

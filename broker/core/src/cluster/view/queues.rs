@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::update_queue::Kept;
-use highwater_proto::internal::{DeadLetterUsers, QueueImage};
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::internal::update_queue::Kept;
+use highwater_wire::internal::{DeadLetterUsers, QueueImage};
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1::{self, position::At};
 
 use super::kept_filters::KeptFilters;
 use crate::access::dead_letters::DeadLetterFlow;

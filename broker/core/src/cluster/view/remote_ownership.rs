@@ -1,8 +1,8 @@
 //! What a cluster knows about the claims to its objects in the store (ADR 101).
 
-use highwater_proto::internal::change_remote_ownership::Change;
-use highwater_proto::internal::{ChangeRemoteOwnership, RemoteClaimImage, RemoteOwnershipImage};
 use highwater_remote::format::Claim;
+use highwater_wire::internal::change_remote_ownership::Change;
+use highwater_wire::internal::{ChangeRemoteOwnership, RemoteClaimImage, RemoteOwnershipImage};
 
 /// The feature level from which a cluster writes claims.
 pub const OWNERSHIP_LEVEL: u32 = 8;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
-use highwater_proto::internal::NodeImage;
+use highwater_wire::internal::NodeImage;
 use litemap::LiteMap;
 
 use super::mirrors::MirrorCatalog;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::TieringImage;
+use highwater_wire::internal::TieringImage;
 
 use super::TopicView;
 use super::remote_ownership::Ownership;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::*;
 use crate::metrics::{

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::batch::{BatchView, CompactRecord, Compacted};
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::{BatchView, CompactRecord, Compacted};
 
 use super::compactor::PassError;
 use super::key_map::KeyMap;

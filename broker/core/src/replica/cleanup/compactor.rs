@@ -24,10 +24,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchError, BatchHeader, BatchView, CompactRecord, Compression};
 use highwater_storage::{
     CompactedWriter, LogStart, SegmentInfo, StagedCompaction, StorageError, StoredEntry,
 };
+use highwater_wire::batch::{BatchError, BatchHeader, BatchView, CompactRecord, Compression};
 use tokio::sync::oneshot;
 
 use super::cleaner::{Cleaner, offset_of};

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{self, BatchBuilder, BatchView, Compression};
 use highwater_storage::{
     Compacted, Disk, EntryMeta, Log, LogOptions, LogStart, OpenSealed, SegmentInfo, SimDisk,
 };
+use highwater_wire::batch::{self, BatchBuilder, BatchView, Compression};
 
 use super::compaction_policy::CompactionTriggers;
 use super::compactor::{CompactionPlan, PassStats};

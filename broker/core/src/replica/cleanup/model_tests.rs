@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchBuilder, BatchHeader, BatchView, Compression};
-use highwater_proto::v1::Acks;
 use highwater_storage::{Disk, SimDisk, StagedCompaction};
+use highwater_wire::batch::{BatchBuilder, BatchHeader, BatchView, Compression};
+use highwater_wire::v1::Acks;
 use proptest::prelude::*;
 
 use super::compaction_policy::CompactionTriggers;

@@ -5,8 +5,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use highwater_proto::internal::QueueRetentionMode;
 use highwater_storage::{CompactedSegment, SegmentInfo};
+use highwater_wire::internal::QueueRetentionMode;
 
 use super::deletion::{self, Demands, RetentionSegment};
 use crate::replica::core::{Core, Effects};
@@ -252,9 +252,9 @@ pub(crate) mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
-    use highwater_proto::v1::Acks;
     use highwater_storage::{Disk, DiskReserve, HardState, LogOptions, SimDisk};
+    use highwater_wire::batch::{BatchBuilder, BatchView, Compression};
+    use highwater_wire::v1::Acks;
 
     use super::*;
     use crate::replica::core::{

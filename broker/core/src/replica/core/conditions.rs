@@ -5,8 +5,8 @@
 //! that state is committed and leadership is confirmed (`reads.rs`). Otherwise a deposed leader, or
 //! one whose last entry is later truncated, would report a state that never existed.
 
-use highwater_proto::batch::{BatchError, BatchHeader};
-use highwater_proto::v1::FenceClaim;
+use highwater_wire::batch::{BatchError, BatchHeader};
+use highwater_wire::v1::FenceClaim;
 
 use super::{Conditions, Core, Effects};
 use crate::error::{BrokerError, ConditionError};

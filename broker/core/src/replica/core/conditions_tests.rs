@@ -1,8 +1,8 @@
 //! Tests the order of a conditional batch's checks, when their errors are returned, and that fences
 //! and idempotency keys survive restarts, truncations and snapshots.
 
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::v1::{Acks, FenceClaim};
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::v1::{Acks, FenceClaim};
 use raft::eraftpb::MessageType;
 
 use super::test_group::{Group, batch_proposal};

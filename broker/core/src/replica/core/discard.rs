@@ -12,11 +12,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use highwater_proto::internal::{ReplicaCheckpoint, ReplicaState};
 use highwater_storage::{
     DiskFile, DiskReserve, DroppedSegments, LogReader, NewStart, StagedStart, StagedVersion,
     StorageError,
 };
+use highwater_wire::internal::{ReplicaCheckpoint, ReplicaState};
 
 use super::remote::copy_start_to_checkpoint;
 use super::{Core, Effects, Quarantine, rebuild};

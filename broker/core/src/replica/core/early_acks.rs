@@ -3,8 +3,8 @@
 //! Such entries must survive a killed process, but a partition's log buffers small appends. Every
 //! early acknowledgement therefore flushes the log first.
 
-use highwater_proto::v1::Acks;
 use highwater_storage::StorageError;
+use highwater_wire::v1::Acks;
 
 use super::waiters::Waiter;
 use super::{AppendedAck, Core, CoreResponse, Effects};
@@ -97,8 +97,8 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
     use highwater_storage::SimOp;
+    use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
 
     use super::*;
     use crate::replica::core::test_group::Group;

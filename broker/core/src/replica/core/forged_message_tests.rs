@@ -2,10 +2,10 @@
 //! panic.
 
 use bytes::Bytes;
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     RaftConfState, RaftEntry, RaftMessage, RaftSnapshot, RaftSnapshotMetadata,
 };
-use highwater_proto::v1::Acks;
+use highwater_wire::v1::Acks;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngCore, SeedableRng};

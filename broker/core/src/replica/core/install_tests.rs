@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{
     Disk, DiskReserve, EntryMeta, LogOptions, LogStart, SimDisk, SimOp, StoredEntry,
 };
+use highwater_wire::internal::ReplicaCheckpoint;
 use prost::Message as _;
 use raft::eraftpb::{ConfState, Message, MessageType, Snapshot};
 

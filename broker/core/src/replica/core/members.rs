@@ -3,8 +3,8 @@
 //! An applied change is durable in the `replica` file before the replica sends anything else,
 //! because its next acknowledgement may depend on knowing that the change was committed.
 
-use highwater_proto::internal::{MembersChange, ReplicaCheckpoint, ReplicaState};
 use highwater_storage::StorageError;
+use highwater_wire::internal::{MembersChange, ReplicaCheckpoint, ReplicaState};
 use prost::Message as _;
 use raft::StateRole;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::v1::Acks;
 use highwater_storage::{Disk, SimDisk};
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::v1::Acks;
 use raft::eraftpb::Message;
 
 use super::test_group::{GROUP, Group, config};
@@ -285,13 +285,10 @@ fn invalid_changes_are_rejected_without_effect() {
     let leave = group.propose(1, ProposalBody::Members(Default::default()));
     assert!(matches!(group.responses[&leave], Err(BrokerError::InvalidArgument { .. })));
     // Raft rejects the removal of all voters only when the entry is applied.
-    let gone = highwater_proto::internal::MembersChange {
+    let gone = highwater_wire::internal::MembersChange {
         transition: 2,
         changes: (1..=3)
-            .map(|replica_id| highwater_proto::internal::MemberChange {
-                change_type: 1,
-                replica_id,
-            })
+            .map(|replica_id| highwater_wire::internal::MemberChange { change_type: 1, replica_id })
             .collect(),
         nodes: BTreeMap::new(),
     };

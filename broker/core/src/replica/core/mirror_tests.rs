@@ -1,6 +1,6 @@
 //! Tests that a mirror and clients never write to the same part of a log.
 
-use highwater_proto::v1::Acks;
+use highwater_wire::v1::Acks;
 use raft::eraftpb::MessageType;
 
 use super::ProposalBody::{self, ClaimFence, MirrorStop, MirrorTrim};

@@ -8,11 +8,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::internal::{ReplicaCheckpoint, ReplicaState};
 use highwater_storage::{
     Compacted, Disk, DiskReserve, DurableFloor, HardState, Log, LogOptions, LogStart, SavedState,
     StorageError, SyncedTree,
 };
+use highwater_wire::internal::{ReplicaCheckpoint, ReplicaState};
 use parking_lot::Mutex;
 use raft::eraftpb::ConfState;
 use raft::{RawNode, StateRole};

@@ -1,9 +1,9 @@
 //! The kinds of proposals, and the feature level that each requires.
 
 use bytes::Bytes;
-use highwater_proto::batch::{BATCH_BYTES_MAX, BatchHeader, LARGE_BATCHES_LEVEL};
-use highwater_proto::internal::MembersChange;
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::{BATCH_BYTES_MAX, BatchHeader, LARGE_BATCHES_LEVEL};
+use highwater_wire::internal::MembersChange;
+use highwater_wire::v1::Acks;
 
 use super::Expectations;
 use crate::replica::envelope::EntryKind;

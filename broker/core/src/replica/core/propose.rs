@@ -7,8 +7,8 @@ mod control;
 mod mirror;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, stamp_append_time};
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::{BatchHeader, stamp_append_time};
+use highwater_wire::v1::Acks;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::conditions::DeferredError;

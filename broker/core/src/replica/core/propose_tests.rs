@@ -1,8 +1,8 @@
 //! Tests of the limits on proposals: uncommitted bytes with `Acks::Leader`, and feature levels.
 
-use highwater_proto::batch::{BatchHeader, restamp_producer};
-use highwater_proto::internal::QueuesEntry;
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::{BatchHeader, restamp_producer};
+use highwater_wire::internal::QueuesEntry;
+use highwater_wire::v1::Acks;
 use prost::Message as _;
 
 use super::test_group::Group;

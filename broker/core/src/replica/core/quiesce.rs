@@ -17,7 +17,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::internal::{Quiesce, QuiesceKind};
+use highwater_wire::internal::{Quiesce, QuiesceKind};
 use raft::StateRole;
 
 use super::{Core, Effects};

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use highwater_proto::v1::Acks;
+use highwater_wire::v1::Acks;
 use raft::eraftpb::MessageType;
 
 use super::test_group::Group;

@@ -5,11 +5,11 @@
 //! in `unpersisted` until [`Core::persisted`] reports that their `Ready` and all earlier ones are
 //! durable.
 
-use highwater_proto::batch::stamped_checksum;
-use highwater_proto::internal::{AdvanceLogStart, ReplicaCheckpoint};
 use highwater_storage::{
     DiskReserve, HardState, LogStart, ReplicaProgress, StagedCompaction, StorageError,
 };
+use highwater_wire::batch::stamped_checksum;
+use highwater_wire::internal::{AdvanceLogStart, ReplicaCheckpoint};
 use prost::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{Ready, SnapshotStatus};

@@ -1,6 +1,6 @@
 //! Tests of which `Ready`s request a sync, and which messages wait for it.
 
-use highwater_proto::v1::Acks;
+use highwater_wire::v1::Acks;
 use raft::eraftpb::{Message, MessageType};
 
 use super::test_group::{Group, batch_proposal};

@@ -3,8 +3,8 @@
 
 use std::ops::Range;
 
-use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{LogReader, StorageError};
+use highwater_wire::internal::ReplicaCheckpoint;
 
 use super::state::{PartitionState, TransactionChange};
 use super::transactions::EndingTransactions;

@@ -5,10 +5,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater_proto::internal::{
+use highwater_storage::{Log, LogStart, StorageError};
+use highwater_wire::internal::{
     QueueChange, QueuesEntry, ReplicaCheckpoint, ReplicaState, TransactionsImage,
 };
-use highwater_storage::{Log, LogStart, StorageError};
 use raft::eraftpb::ConfState;
 
 use super::open::start_checkpoint;

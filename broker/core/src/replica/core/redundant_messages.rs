@@ -56,7 +56,7 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::v1::Acks;
+    use highwater_wire::v1::Acks;
 
     use super::*;
     use crate::replica::core::test_group::Group;

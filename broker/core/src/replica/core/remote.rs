@@ -8,8 +8,8 @@
 //! entries that led to that pointer, since they name older predecessors.
 
 use bytes::Bytes;
-use highwater_proto::internal::{RemoteEntry, ReplicaCheckpoint, ReplicaState};
 use highwater_storage::Log;
+use highwater_wire::internal::{RemoteEntry, ReplicaCheckpoint, ReplicaState};
 use prost::Message as _;
 use raft::eraftpb::Entry;
 

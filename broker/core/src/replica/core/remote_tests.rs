@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use highwater_proto::v1::Acks;
+use highwater_wire::v1::Acks;
 use raft::eraftpb::MessageType;
 
 use super::test_group::Group;

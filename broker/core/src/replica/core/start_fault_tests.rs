@@ -6,9 +6,9 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater_proto::v1::Acks;
 use highwater_storage::disk::CallFault;
 use highwater_storage::{Disk, DiskReserve, HardStateJournal, SimDisk, StorageError};
+use highwater_wire::v1::Acks;
 
 use super::test_group::{GROUP, batch_proposal, config};
 use super::{Core, CoreConfig, Effects, NewCore, OpenError, Proposal, ProposalBody};

@@ -3,10 +3,10 @@
 //! Any new log-derived state belongs here, so that appends, recovery, truncation, checkpoints and
 //! snapshots all maintain it.
 
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::conditions::NAME_BYTES_MAX;
-use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{EntryMeta, Log, LogReader};
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::conditions::NAME_BYTES_MAX;
+use highwater_wire::internal::ReplicaCheckpoint;
 
 use crate::replica::envelope::{EntryKind, MalformedEntry};
 use crate::replica::state::fences::{FENCES_MAX, Fences, decode_claim};
@@ -200,7 +200,7 @@ impl PartitionState {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::batch::{BatchBuilder, Compression};
+    use highwater_wire::batch::{BatchBuilder, Compression};
     use proptest::prelude::*;
     use prost::Message;
 

@@ -1,7 +1,7 @@
 //! Test-only accessors, and hooks through which the simulator injects bugs.
 
 use bytes::Bytes;
-use highwater_proto::internal::TransactionsImage;
+use highwater_wire::internal::TransactionsImage;
 
 use super::Core;
 use super::open::INITIAL_INDEX;

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::internal::Quiesce;
-use highwater_proto::v1::Acks;
 use highwater_storage::{
     Disk, DiskReserve, HardStateJournal, JournaledDisk, LogOptions, SimDisk, StagedCompaction,
 };
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::internal::Quiesce;
+use highwater_wire::v1::Acks;
 use raft::eraftpb::{Message, MessageType};
 
 use super::{Conditions, Core, CoreConfig, CoreResponse, Effects, NewCore, Proposal, ProposalBody};

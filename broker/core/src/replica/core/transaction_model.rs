@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::v1::Acks;
 use rand::Rng;
 use rand::rngs::SmallRng;
 

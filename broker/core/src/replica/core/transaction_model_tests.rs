@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchView, MarkerBatch};
+use highwater_wire::batch::{BatchView, MarkerBatch};
 use raft::eraftpb::MessageType;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};

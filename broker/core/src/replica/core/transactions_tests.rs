@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::v1::Acks;
 use highwater_storage::EntryMeta;
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::v1::Acks;
 use prost::Message as _;
 
 use super::state::PartitionState;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use highwater_proto::v1::Acks;
+use highwater_wire::v1::Acks;
 
 use super::{Effects, ReplicaView};
 use crate::error::BrokerError;

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::internal::{AbortedIndexFile, ReplicaCheckpoint, ReplicaState};
 use highwater_storage::{
     Disk, DiskFile, LatestVersion, LogReader, StagedFile, StagedVersion, StorageError,
     read_small_file, write_small_file,
 };
+use highwater_wire::internal::{AbortedIndexFile, ReplicaCheckpoint, ReplicaState};
 use parking_lot::Mutex;
 use prost::Message;
 

@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use highwater_proto::internal::ReplicaState;
 use highwater_storage::{SavedState, StorageError};
+use highwater_wire::internal::ReplicaState;
 
 use super::checkpoint::ReplicaFiles;
 use super::staging::io;

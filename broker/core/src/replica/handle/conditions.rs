@@ -1,7 +1,7 @@
 //! The methods of a partition's handle for conditional publishing.
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
+use highwater_wire::batch::BatchHeader;
 
 use super::{AppendTicket, PartitionHandle, unexpected};
 use crate::error::BrokerError;

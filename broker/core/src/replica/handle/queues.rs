@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::QueuesEntry;
+use highwater_wire::internal::QueuesEntry;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -212,9 +212,9 @@ impl RangeCache {
 mod tests {
     use std::path::{Path, PathBuf};
 
-    use highwater_proto::batch::{self, BatchHeader, HEADER_BYTES};
     use highwater_remote::format::{Name, Object, ObjectBuilder};
     use highwater_storage::{Disk, SimDisk, SimOp};
+    use highwater_wire::batch::{self, BatchHeader, HEADER_BYTES};
     use tokio::sync::watch;
 
     use super::*;

@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 
-use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{HardStateJournal, LogReader, ReplicaProgress};
+use highwater_wire::internal::ReplicaCheckpoint;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

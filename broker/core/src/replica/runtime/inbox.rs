@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use highwater_proto::batch::LARGE_BATCH_BYTES_MAX;
+use highwater_wire::batch::LARGE_BATCH_BYTES_MAX;
 use parking_lot::{Condvar, Mutex};
 
 use super::deferral;

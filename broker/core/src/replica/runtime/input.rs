@@ -4,9 +4,9 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use highwater_proto::internal::{AppendedAck, Quiesce};
-use highwater_proto::v1::Acks;
 use highwater_storage::{StagedCompaction, StorageError, SyncPoint};
+use highwater_wire::internal::{AppendedAck, Quiesce};
+use highwater_wire::v1::Acks;
 use raft::eraftpb::Message;
 use tokio::sync::oneshot;
 

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::PeerBatch;
+use highwater_wire::internal::PeerBatch;
 
 /// The minimum time between syncs that no producer waits for. Consumers see the events up to this
 /// much later.

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use highwater_proto::internal::PeerBatch;
 use highwater_storage::DiskReserve;
+use highwater_wire::internal::PeerBatch;
 use tokio::sync::mpsc;
 
 pub(crate) use self::flush::Output;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::{AppendedAck, Quiesce, RaftMessage};
+use highwater_wire::internal::{AppendedAck, Quiesce, RaftMessage};
 use rand::Rng;
 use rand::rngs::SmallRng;
 

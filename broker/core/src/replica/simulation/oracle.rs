@@ -8,9 +8,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::v1::Acks;
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::v1::Acks;
 use rand::rngs::SmallRng;
 
 use super::groups::{REPLICA_BASE, main_replica};

@@ -7,8 +7,8 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use highwater_proto::internal::PeerBatch;
 use highwater_storage::{Disk, DiskReserve, HardStateJournal, JournaledDisk, StorageError};
+use highwater_wire::internal::PeerBatch;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::SmallRng;

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_proto::internal::{AbortedIndexFile, AbortedRange};
 use highwater_storage::{LogReader, SegmentInfo, StorageError};
+use highwater_wire::internal::{AbortedIndexFile, AbortedRange};
 use parking_lot::Mutex;
 
 use super::marker_entry::{MarkerEntry, is_marker};

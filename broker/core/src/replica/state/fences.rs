@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::conditions::check_name;
-use highwater_proto::v1::FenceClaim;
+use highwater_wire::conditions::check_name;
+use highwater_wire::v1::FenceClaim;
 
 use crate::error::ConditionError;
 use crate::replica::envelope::MalformedEntry;

@@ -9,7 +9,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use highwater_proto::batch::{BatchError, BatchHeader, restamp_producer};
+use highwater_wire::batch::{BatchError, BatchHeader, restamp_producer};
 use ring::digest::{SHA256, digest};
 
 use super::transactions::EntryPosition;
@@ -195,7 +195,7 @@ impl KeyedBatches {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::batch::{BatchBuilder, Compression};
+    use highwater_wire::batch::{BatchBuilder, Compression};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! What a partition and a transaction coordinator exchange: markers and verifications.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::error::BrokerError;
 

@@ -5,9 +5,9 @@
 //! log can be listed from that part alone.
 
 use bytes::Bytes;
-use highwater_proto::batch::{MARKER_BATCH_BYTES, MarkerBatch};
-use highwater_proto::internal::MarkerDetails;
 use highwater_storage::{EntryMeta, StoredEntry};
+use highwater_wire::batch::{MARKER_BATCH_BYTES, MarkerBatch};
+use highwater_wire::internal::MarkerDetails;
 use prost::Message as _;
 
 use super::marker::{Marker, Outcome, ProducerEpoch};

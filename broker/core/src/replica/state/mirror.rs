@@ -1,6 +1,6 @@
 //! What a partition's log records about its mirror. Each `Mirror` entry replaces the whole status.
 
-use highwater_proto::internal::MirrorEntry;
+use highwater_wire::internal::MirrorEntry;
 use prost::Message as _;
 
 /// The feature level that the `Mirror` entry requires.

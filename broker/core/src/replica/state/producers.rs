@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use highwater_proto::batch::{BatchHeader, sequence_add};
-use highwater_proto::internal::{ProducedBatch, ProducerImage};
+use highwater_wire::batch::{BatchHeader, sequence_add};
+use highwater_wire::internal::{ProducedBatch, ProducerImage};
 
 use super::queue_relays::{QUEUE_RELAYS_LEVEL, QUEUE_RELAYS_MAX, RelayOwner};
 use crate::error::BrokerError;
@@ -383,7 +383,7 @@ mod tests {
 
     fn header(producer_id: i64, epoch: i16, base_sequence: i32, count: i32) -> BatchHeader {
         let mut builder =
-            highwater_proto::batch::BatchBuilder::new(highwater_proto::batch::Compression::None);
+            highwater_wire::batch::BatchBuilder::new(highwater_wire::batch::Compression::None);
         builder.set_producer(producer_id, epoch, base_sequence);
         for _ in 0..count {
             builder.push(0, None, Some(b"v"), &[]).unwrap();

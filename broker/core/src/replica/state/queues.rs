@@ -8,7 +8,7 @@ mod stored_locks;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     DeadLetterRoute, FailedMessage, PartitionQueuesImage, QueueChange, QueueHandOff,
     QueueRetentionMode, QueueStateImage, QueuesEntry, RedrivenLetters,
 };
@@ -365,7 +365,7 @@ impl QueueState {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::{LockedOffsets, StoredLock};
+    use highwater_wire::internal::{LockedOffsets, StoredLock};
     use proptest::prelude::*;
 
     use super::*;

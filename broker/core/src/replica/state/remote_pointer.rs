@@ -1,7 +1,7 @@
 //! The pointer from a tiered partition's log to its manifest in the remote store.
 
-use highwater_proto::internal::{RemoteEntry, RemotePointerImage};
 use highwater_remote::format::{Manifest, Name};
+use highwater_wire::internal::{RemoteEntry, RemotePointerImage};
 use parking_lot::Mutex;
 use prost::Message as _;
 

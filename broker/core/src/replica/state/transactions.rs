@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::internal::{LastMarkerImage, OpenTransactionImage, TransactionsImage};
 use highwater_storage::EntryMeta;
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::internal::{LastMarkerImage, OpenTransactionImage, TransactionsImage};
 
 use super::aborted_index::AbortedSpan;
 use super::marker::{Marker, OpenTransaction, ProducerEpoch, Verification};

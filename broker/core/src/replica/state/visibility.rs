@@ -1,7 +1,7 @@
 //! What each kind of reader may see of a partition's transactions.
 
-use highwater_proto::batch::{BatchHeader, MARKER_BATCH_BYTES};
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::{BatchHeader, MARKER_BATCH_BYTES};
 
 use super::aborted_index::AbortedTransaction;
 use super::marker_entry::is_marker;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     ClassicGroupValue, ClassicMemberValue, ClassicPhase, ClassicProtocol,
 };
 

@@ -1,6 +1,6 @@
 //! Stores the offsets of a mirror's round.
 
-use highwater_proto::internal::{MirroredOffset, MirroredOffsets};
+use highwater_wire::internal::{MirroredOffset, MirroredOffsets};
 
 use super::super::mirrored::{Merge, merge};
 use super::super::offsets::NewOffset;

@@ -10,7 +10,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_proto::internal::{ShareGroupValue, ShareMemberValue};
+use highwater_wire::internal::{ShareGroupValue, ShareMemberValue};
 use prost::Message;
 
 pub(super) use self::calls::ShareCall;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use highwater_proto::batch::{
+use highwater_wire::batch::{
     self, BatchError, BatchHeader, BatchLimits, BatchView, Compression, LARGE_BATCH_BYTES_MAX,
 };
 

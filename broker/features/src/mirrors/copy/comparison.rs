@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use highwater_proto::batch::{BatchError, BatchView};
+use highwater_wire::batch::{BatchError, BatchView};
 
 use super::batches::{SourceBatch, SourceBatches};
 use super::tail::{Digest, TAIL_RECORDS_MAX, Tail};

@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::MirrorPartitionReport;
+use highwater_wire::internal::MirrorPartitionReport;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 

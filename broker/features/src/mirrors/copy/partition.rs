@@ -4,7 +4,7 @@
 //! fails, the driver discards the machine and builds another from the log.
 
 use bytes::Bytes;
-use highwater_proto::batch::{self, BatchHeader};
+use highwater_wire::batch::{self, BatchHeader};
 
 use super::batches::{SourceBatch, SourceBatches, has_missing_records};
 use super::comparison::{Comparison, Outcome};

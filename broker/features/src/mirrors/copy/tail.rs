@@ -7,8 +7,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchError, BatchHeader, BatchView, RecordView};
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::{BatchError, BatchHeader, BatchView, RecordView};
 use tokio::sync::oneshot;
 
 use super::host::Host;

@@ -5,7 +5,7 @@ mod resuming;
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use highwater_proto::batch::{
+use highwater_wire::batch::{
     self, BatchBuilder, BatchHeader, BatchView, Compression, MarkerBatch, RecordView,
 };
 use proptest::collection::vec;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::mirror_partition_call::Change;
+use highwater_wire::internal::mirror_partition_call::Change;
 use rand::Rng;
 
 use super::Handle;

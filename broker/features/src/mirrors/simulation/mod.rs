@@ -23,9 +23,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::internal::MirrorControllerStatus;
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::internal::MirrorControllerStatus;
+use highwater_wire::v1::Acks;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::{MirrorPartitionReport, MirroredOffset};
 use highwater_storage::StoredEntry;
+use highwater_wire::internal::{MirrorPartitionReport, MirroredOffset};
 
 use super::World;
 use super::source::{GROUP, LOCAL_GROUP, Log};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::internal::MirrorControllerStatus;
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::internal::MirrorControllerStatus;
+use highwater_wire::v1::MirrorFinding;
 
 use super::oracle::Invariant;
 use super::{Bug, World};

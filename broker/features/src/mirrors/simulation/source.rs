@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use highwater_proto::batch::{self, BatchBuilder, Compression, MarkerBatch};
+use highwater_wire::batch::{self, BatchBuilder, Compression, MarkerBatch};
 use rand::Rng;
 
 use super::connection::Connection;

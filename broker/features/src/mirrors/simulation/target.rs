@@ -8,11 +8,11 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::future::{Either, select};
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::internal::{
     MirrorPartitionCall, MirrorPartitionReport, MirroredLetters, MirroredOffsets, QueueFilters,
 };
-use highwater_proto::v1::MirrorProblem;
+use highwater_wire::v1::MirrorProblem;
 use rand::Rng;
 
 use super::source::{INPUT, LOCAL_GROUP};

@@ -1,8 +1,8 @@
 //! Estimates from a topic's last writes how long a producer that is still running may pause.
 
-use highwater_proto::internal::MirrorInspection;
-use highwater_proto::quantity::format_duration;
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::internal::MirrorInspection;
+use highwater_wire::quantity::format_duration;
+use highwater_wire::v1::MirrorFinding;
 
 use super::Evidence;
 use crate::mirrors::findings::{Kind, TOPIC};

@@ -3,8 +3,8 @@
 //! A copy deletes only what its source has deleted. The source's segments end elsewhere, so it may
 //! still have records that the same limits would delete here.
 
-use highwater_proto::internal::{MirrorInspection, SuspendedSetting};
-use highwater_proto::v1::MirrorFinding;
+use highwater_wire::internal::{MirrorInspection, SuspendedSetting};
+use highwater_wire::v1::MirrorFinding;
 
 use super::Evidence;
 use crate::cluster::topic_config::{TieringConfig, TopicConfig};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::{MirrorInspection, MirrorPartitionReport, SurveyedPartition};
+use highwater_wire::internal::{MirrorInspection, MirrorPartitionReport, SurveyedPartition};
 
 use super::*;
 use crate::cluster::{MirrorView, MirroredTopic, PartitionView, TopicView};

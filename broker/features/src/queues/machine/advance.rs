@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::{FailedMessage, FailedMessageState, QueueChange};
+use highwater_wire::internal::{FailedMessage, FailedMessageState, QueueChange};
 
 use super::GRACE_TICK;
 use super::queue::{Grace, Queue};

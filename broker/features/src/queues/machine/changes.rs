@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     DeadLetterRoute, FailedMessage, QueueChange, QueueRetentionMode, RedrivenLetters,
 };
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     DeadLetterRoute, FailedMessage, FailedMessageState, RedrivenLetters,
 };
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_proto::internal::FailedMessageState;
-use highwater_proto::v1::{self, QueueMessageState, QueuePartitionState};
+use highwater_wire::internal::FailedMessageState;
+use highwater_wire::v1::{self, QueueMessageState, QueuePartitionState};
 
 use super::queue::Queue;
 use crate::cluster::QueueOrder;

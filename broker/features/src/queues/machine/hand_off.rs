@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::internal::{HandedOffLocks, HandedOffWorker, QueueHandOff};
+use highwater_wire::internal::{HandedOffLocks, HandedOffWorker, QueueHandOff};
 use prost::Message as _;
 
 use super::messages::{Worker, WorkerKind};

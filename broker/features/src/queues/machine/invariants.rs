@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_proto::internal::FailedMessageState;
+use highwater_wire::internal::FailedMessageState;
 
 use super::Machine;
 use super::advance::TIMER_RESOLUTION;

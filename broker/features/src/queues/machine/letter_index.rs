@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use highwater_proto::internal::RedrivenLetters;
+use highwater_wire::internal::RedrivenLetters;
 
 use super::operator::Reopening;
 use super::queue::Queue;

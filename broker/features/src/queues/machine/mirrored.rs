@@ -1,6 +1,6 @@
 //! How a queue's dead letters are reported to a mirror, and followed in a copy (ADR 105).
 
-use highwater_proto::internal::RedrivenLetters;
+use highwater_wire::internal::RedrivenLetters;
 
 use super::queue::Queue;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::internal::{FailedMessage, FailedMessageState, RedrivenLetters};
+use highwater_wire::internal::{FailedMessage, FailedMessageState, RedrivenLetters};
 
 use super::changes::Changes;
 use super::messages::{Action, Selection, Settlement, WorkerKind};

@@ -9,10 +9,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     FailedMessage, FailedMessageState, QueueHandOff, QueueRetentionMode,
 };
-use highwater_proto::queue::isolation_window;
+use highwater_wire::queue::isolation_window;
 
 use super::changes::Changes;
 use super::dead_letters::DeadLetters;

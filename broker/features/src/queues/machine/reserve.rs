@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::internal::LockedOffsets;
+use highwater_wire::internal::LockedOffsets;
 
 use super::messages::Worker;
 use super::queue::{Durability, Lock, Queue};

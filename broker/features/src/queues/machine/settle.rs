@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use highwater_proto::internal::{FailedMessage, FailedMessageState};
+use highwater_wire::internal::{FailedMessage, FailedMessageState};
 
 use super::LOCK_RELIANCE;
 use super::messages::{Action, Outcome, Receipt, Settlement, Worker, WorkerKind, shortened};

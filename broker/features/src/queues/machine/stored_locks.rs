@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::{LockedOffsets, QueueChange, StoredLock};
+use highwater_wire::internal::{LockedOffsets, QueueChange, StoredLock};
 
 use super::GRACE_PERIOD;
 use super::messages::{Receipt, Worker, WorkerKind, shortened};

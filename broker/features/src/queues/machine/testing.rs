@@ -104,7 +104,7 @@ pub(super) struct TestPartition {
     pub(super) is_time_disputed: bool,
     pub(super) definitions: Definitions,
     /// The entry that is being written.
-    pub(super) writing: Option<highwater_proto::internal::QueuesEntry>,
+    pub(super) writing: Option<highwater_wire::internal::QueuesEntry>,
     epoch: u64,
 }
 

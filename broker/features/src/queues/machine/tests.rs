@@ -8,7 +8,7 @@ mod suspects;
 
 use std::time::Duration;
 
-use highwater_proto::v1::{QueueCounts, QueuePartitionState as State};
+use highwater_wire::v1::{QueueCounts, QueuePartitionState as State};
 use prost::Message as _;
 
 use super::testing::{QUEUE, Slot, TestPartition, survey};

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use highwater_proto::internal::{FailedMessage, FailedMessageState};
+use highwater_wire::internal::{FailedMessage, FailedMessageState};
 
 use super::exclude::SurveyRequest;
 use super::queue::Queue;

@@ -1,7 +1,7 @@
 //! The filters of the simulated queues, and the stand-in for the task that surveys their backlogs.
 
 use highwater_filter::DeliveryFilter;
-use highwater_proto::batch::RecordView;
+use highwater_wire::batch::RecordView;
 
 use super::{Bug, Context};
 use crate::cluster::KeptRanges;

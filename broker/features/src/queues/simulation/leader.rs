@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchView, RecordView};
-use highwater_proto::dead_letter::FAILURE_TIME_LEVEL;
-use highwater_proto::internal::{QueueHandOff, QueuesEntry};
+use highwater_wire::batch::{BatchView, RecordView};
+use highwater_wire::dead_letter::FAILURE_TIME_LEVEL;
+use highwater_wire::internal::{QueueHandOff, QueuesEntry};
 use rand::Rng;
 
 use super::operator::Operator;

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_filter::DeliveryFilter;
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::v1::Acks;
 use rand::Rng;
 use rand::rngs::SmallRng;
 

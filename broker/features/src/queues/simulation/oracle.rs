@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_filter::DeliveryFilter;
-use highwater_proto::batch::{BatchView, RecordView};
-use highwater_proto::dead_letter;
-use highwater_proto::internal::{FailedMessageState, QueueChange, QueuesEntry};
-use highwater_proto::v1;
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::{BatchView, RecordView};
+use highwater_wire::dead_letter;
+use highwater_wire::internal::{FailedMessageState, QueueChange, QueuesEntry};
+use highwater_wire::v1;
 use prost::Message as _;
 
 use super::KEYED;

@@ -1,10 +1,10 @@
 //! Creates and replaces recurring schedules. Declaring an existing one writes nothing, so that it
 //! succeeds even while its partition is unavailable, the disk is full or the clock is not trusted.
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     CallScheduleCoordinatorResponse as Response, DeclareSchedule, RecurrenceRecord,
 };
-use highwater_proto::v1::{self, ScheduleState};
+use highwater_wire::v1::{self, ScheduleState};
 use prost::Message;
 
 use super::Machine;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::v1::ScheduleState;
+use highwater_wire::v1::ScheduleState;
 
 use super::Machine;
 use crate::cluster::SharedView;

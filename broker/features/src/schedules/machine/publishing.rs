@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::Compression;
-use highwater_proto::internal::{ScheduleProducerRecord, ScheduleRouteRecord};
-use highwater_proto::partitioner::partition_for_key;
-use highwater_proto::schedule::series_of;
+use highwater_wire::batch::Compression;
+use highwater_wire::internal::{ScheduleProducerRecord, ScheduleRouteRecord};
+use highwater_wire::partitioner::partition_for_key;
+use highwater_wire::schedule::series_of;
 use prost::Message;
 
 use super::Machine;

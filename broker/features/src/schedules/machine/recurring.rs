@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::v1::{self, ScheduleState};
+use highwater_wire::v1::{self, ScheduleState};
 
 use super::Machine;
 use crate::error::BrokerError;

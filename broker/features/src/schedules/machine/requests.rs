@@ -1,11 +1,11 @@
 //! Creates, cancels and lists schedules. A request that fails changes nothing.
 
-use highwater_proto::internal::call_schedule_coordinator_request::Request;
-use highwater_proto::internal::{
+use highwater_wire::internal::call_schedule_coordinator_request::Request;
+use highwater_wire::internal::{
     CallScheduleCoordinatorResponse as Response, CreateSchedules, ListSchedules,
 };
-use highwater_proto::v1::new_schedule::Time;
-use highwater_proto::v1::{self, ScheduleState};
+use highwater_wire::v1::new_schedule::Time;
+use highwater_wire::v1::{self, ScheduleState};
 use prost::Message;
 
 use super::Machine;

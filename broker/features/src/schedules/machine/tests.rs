@@ -3,12 +3,12 @@
 mod recurring;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::internal::call_schedule_coordinator_request::Request;
-use highwater_proto::internal::{CreateSchedules, ListSchedules};
-use highwater_proto::schedule::HORIZON_MS;
-use highwater_proto::v1;
-use highwater_proto::v1::new_schedule::Time;
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::internal::call_schedule_coordinator_request::Request;
+use highwater_wire::internal::{CreateSchedules, ListSchedules};
+use highwater_wire::schedule::HORIZON_MS;
+use highwater_wire::v1;
+use highwater_wire::v1::new_schedule::Time;
 use parking_lot::Mutex;
 
 use super::*;

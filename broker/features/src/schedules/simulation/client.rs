@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::call_schedule_coordinator_request::Request;
-use highwater_proto::internal::{CreateSchedules, DeclareSchedule};
-use highwater_proto::schedule::HORIZON_MS;
-use highwater_proto::v1;
-use highwater_proto::v1::new_schedule::Time;
-use highwater_proto::v1::recurrence::Rule;
+use highwater_wire::internal::call_schedule_coordinator_request::Request;
+use highwater_wire::internal::{CreateSchedules, DeclareSchedule};
+use highwater_wire::schedule::HORIZON_MS;
+use highwater_wire::v1;
+use highwater_wire::v1::new_schedule::Time;
+use highwater_wire::v1::recurrence::Rule;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 

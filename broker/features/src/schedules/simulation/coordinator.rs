@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::internal::{ScheduleRecord, ScheduleRouteRecord};
-use highwater_proto::v1::ScheduleState;
+use highwater_wire::internal::{ScheduleRecord, ScheduleRouteRecord};
+use highwater_wire::v1::ScheduleState;
 use prost::Message as _;
 
 use super::{Bug, Context, LIMITS, Message};

@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchView;
-use highwater_proto::internal::call_schedule_coordinator_request::Request;
-use highwater_proto::schedule::TIME_HEADER;
-use highwater_proto::timestamp;
+use highwater_wire::batch::BatchView;
+use highwater_wire::internal::call_schedule_coordinator_request::Request;
+use highwater_wire::schedule::TIME_HEADER;
+use highwater_wire::timestamp;
 use rand::Rng;
 use rand::rngs::SmallRng;
 

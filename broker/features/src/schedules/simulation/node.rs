@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::v1::Acks;
 
 use super::coordinator::Coordinator;
 use super::{Context, Message};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::call_schema_registry_request::Request;
-use highwater_proto::internal::{CallSchemaRegistryResponse, SchemaRecord};
+use highwater_wire::internal::call_schema_registry_request::Request;
+use highwater_wire::internal::{CallSchemaRegistryResponse, SchemaRecord};
 use tokio::sync::oneshot;
 
 use super::{Bug, Context, Message};

@@ -12,9 +12,9 @@ mod tests;
 
 use std::time::Duration;
 
-use highwater_proto::internal::CallSchemaRegistryResponse;
-use highwater_proto::internal::call_schema_registry_request::Request;
-use highwater_proto::v1::{self, CompatibilityLevel};
+use highwater_wire::internal::CallSchemaRegistryResponse;
+use highwater_wire::internal::call_schema_registry_request::Request;
+use highwater_wire::v1::{self, CompatibilityLevel};
 use rand::Rng;
 use rand::rngs::SmallRng;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::call_schema_registry_request::Request;
-use highwater_proto::internal::{CallSchemaRegistryResponse, FollowSchemas};
-use highwater_proto::schema::SchemaKey;
-use highwater_proto::v1::CompatibilityLevel;
+use highwater_wire::internal::call_schema_registry_request::Request;
+use highwater_wire::internal::{CallSchemaRegistryResponse, FollowSchemas};
+use highwater_wire::schema::SchemaKey;
+use highwater_wire::v1::CompatibilityLevel;
 
 use super::leader::{Leader, corrupt};
 use super::{Bug, Context, Message, Operation, Outcome, TIMEOUT};

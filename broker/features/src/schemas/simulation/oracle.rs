@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_proto::internal::{SchemaRecord, StoredSchemaVersion};
-use highwater_proto::v1::{CompatibilityLevel, SchemaDefinition};
+use highwater_wire::internal::{SchemaRecord, StoredSchemaVersion};
+use highwater_wire::v1::{CompatibilityLevel, SchemaDefinition};
 
 use super::{Operation, Outcome};
 use crate::coordinator::simulation::{Checks, take_records};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_proto::v1;
 use highwater_remote::format::{Kind, Manifest, Name, topic_directory};
+use highwater_wire::v1;
 
 use super::keeper::{Intent, Standing};
 use super::{LISTING_AGE_MAX, NodeClaimHost};

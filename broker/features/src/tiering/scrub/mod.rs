@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
-use highwater_proto::epochs::may_span_recovery;
-use highwater_proto::v1;
 use highwater_remote::format::{ListedObject, partition_directory};
+use highwater_wire::epochs::may_span_recovery;
+use highwater_wire::v1;
 use parking_lot::Mutex;
 use rand::Rng;
 use tokio::sync::Semaphore;

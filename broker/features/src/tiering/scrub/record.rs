@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use highwater_proto::v1;
 use highwater_remote::format::{Kind, Name};
+use highwater_wire::v1;
 
 use super::inspection::{Cause, Checksums, Damage};
 use crate::tiering::directory::Directory;

@@ -93,7 +93,7 @@ impl Partition {
 }
 
 fn batch(offset: u64) -> Vec<u8> {
-    let mut batch = highwater_proto::batch::gap(1).to_vec();
+    let mut batch = highwater_wire::batch::gap(1).to_vec();
     batch[..8].copy_from_slice(&offset.to_be_bytes());
     batch
 }

@@ -1,7 +1,7 @@
 //! Producers of plain batches, and of overlapping transactions that span objects.
 
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::v1::Acks;
 use rand::Rng;
 
 use crate::replica::simulation::{Cluster, Phase};

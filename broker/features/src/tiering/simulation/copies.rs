@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use highwater_proto::epochs::RECOVERY_STEP;
 use highwater_remote::format::{Claim, Kind, Name};
 use highwater_remote::{Fault, MemoryStore, Operation};
+use highwater_wire::epochs::RECOVERY_STEP;
 use parking_lot::Mutex;
 use rand::Rng;
 

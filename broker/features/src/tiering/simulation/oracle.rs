@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
 use highwater_remote::MemoryStore;
 use highwater_remote::format::{Aborted, Kind, ListedObject, Manifest, Name, ObjectBuilder};
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::BatchHeader;
 
 use super::clients::aborts;
 use super::{Bug, DIRECTORY};

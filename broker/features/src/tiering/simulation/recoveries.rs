@@ -7,11 +7,11 @@
 use std::time::Duration;
 
 use futures::executor::block_on;
-use highwater_proto::internal::UploadsContinuation;
-use highwater_proto::v1::UploadsChoice;
 use highwater_remote::MemoryStore;
 use highwater_remote::format::{Kind, Manifest, Name, Object};
 use highwater_remote::inventory::StoredPartition;
+use highwater_wire::internal::UploadsContinuation;
+use highwater_wire::v1::UploadsChoice;
 use rand::rngs::SmallRng;
 
 use super::{DIRECTORY, Simulation};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_proto::epochs::may_span_recovery;
 use highwater_remote::format::{Kind, Manifest, Name};
+use highwater_wire::epochs::may_span_recovery;
 
 use super::Uploader;
 use crate::replica::RemotePointer;

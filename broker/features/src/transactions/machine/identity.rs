@@ -1,7 +1,7 @@
 //! What the coordinator keeps for every transactional ID, idle or not: its producer and how that
 //! last changed. There may be millions of these, so they own no allocation.
 
-use highwater_proto::internal::EpochChange;
+use highwater_wire::internal::EpochChange;
 
 use super::Millis;
 use crate::error::{BrokerError, TransactionErrorKind};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use highwater_proto::v1::{self, TransactionState};
+use highwater_wire::v1::{self, TransactionState};
 
 use super::{Machine, Now, millis};
 use crate::cluster::GroupId;

@@ -1,7 +1,7 @@
 //! The stored form of a transactional ID: one record in `__transactions`, keyed by the ID.
 
 use bytes::Bytes;
-use highwater_proto::internal::{TransactionRecord, UnfinishedTransaction};
+use highwater_wire::internal::{TransactionRecord, UnfinishedTransaction};
 use prost::Message;
 
 use super::identity::Identity;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::internal::EpochChange;
+use highwater_wire::internal::EpochChange;
 
 use super::identity::Identity;
 use super::{

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::internal::TransactionRecord;
+use highwater_wire::internal::TransactionRecord;
 use prost::Message as _;
 
 use super::messages::{Body, Reply, ReplyTo};

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchHeader, MARKER_BATCH_BYTES, MarkerBatch};
-use highwater_proto::internal::{MarkerDetails, OffsetValue};
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::{BatchHeader, MARKER_BATCH_BYTES, MarkerBatch};
+use highwater_wire::internal::{MarkerDetails, OffsetValue};
 use prost::Message;
 
 use crate::coordinator::simulation::decode_records;

@@ -19,9 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::internal::TransactionsImage;
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::internal::TransactionsImage;
+use highwater_wire::v1::Acks;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;

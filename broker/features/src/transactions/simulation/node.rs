@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::v1::Acks;
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::v1::Acks;
 
 use super::coordinator::Coordinator;
 use super::group_coordinator::{Command, GroupCoordinator};

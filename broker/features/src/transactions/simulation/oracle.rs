@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_proto::internal::TransactionRecord;
-use highwater_proto::v1::{TransactionDescription, TransactionState};
 use highwater_storage::StoredEntry;
+use highwater_wire::internal::TransactionRecord;
+use highwater_wire::v1::{TransactionDescription, TransactionState};
 use prost::Message;
 
 use super::Topology;

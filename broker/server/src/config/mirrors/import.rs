@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use highwater_proto::{pem, typed};
+use highwater_wire::{pem, typed};
 use percent_encoding::percent_decode_str;
 
 use super::properties::{self, Login, Property};

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::str::Chars;
 
-use highwater_proto::typed;
+use highwater_wire::typed;
 
 #[derive(Clone)]
 pub(super) struct Property {

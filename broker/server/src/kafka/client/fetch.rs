@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::BytesMut;
-use highwater_proto::batch::LARGE_BATCH_BYTES_MAX;
+use highwater_wire::batch::LARGE_BATCH_BYTES_MAX;
 
 use super::connection::{Connection, RESPONSE_BYTES_MAX, Response, reader};
 use super::requests::{self, FETCH};

@@ -1,7 +1,7 @@
 //! Reads what a Highwater source reports in `kafka/inventory.rs`.
 
 use bytes::Bytes;
-use highwater_proto::internal::SourceInventory;
+use highwater_wire::internal::SourceInventory;
 use prost::Message as _;
 
 use super::brokers::Brokers;

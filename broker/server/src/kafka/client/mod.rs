@@ -20,8 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use highwater_proto::internal::SourceInventory;
-use highwater_proto::typed::excerpt;
+use highwater_wire::internal::SourceInventory;
+use highwater_wire::typed::excerpt;
 
 use self::brokers::Brokers;
 use self::connection::{CONNECT_TIMEOUT, Connection, Dialer};

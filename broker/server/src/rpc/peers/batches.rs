@@ -1,6 +1,6 @@
 //! Divides a batch for a peer among its streams, and into parts that fit into gRPC messages.
 
-use highwater_proto::internal;
+use highwater_wire::internal;
 
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 
@@ -9,7 +9,7 @@ const MESSAGE_BYTES_TARGET: u64 = 4 << 20;
 
 // A full part plus one maximum-size entry must fit into a gRPC message, with room for overhead.
 const _: () = assert!(
-    MESSAGE_BYTES_TARGET + highwater_proto::batch::LARGE_BATCH_BYTES_MAX as u64 + (1 << 20)
+    MESSAGE_BYTES_TARGET + highwater_wire::batch::LARGE_BATCH_BYTES_MAX as u64 + (1 << 20)
         <= INTERNAL_MESSAGE_BYTES_MAX as u64
 );
 

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
 
-use highwater_proto::internal::NodeImage;
+use highwater_wire::internal::NodeImage;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;

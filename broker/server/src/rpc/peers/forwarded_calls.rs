@@ -1,9 +1,9 @@
 //! ForwardingService, on the internal listener only: serves clients' requests about groups and
 //! backups, which the sending node has authorized.
 
-use highwater_proto::internal::forwarded_request::Call;
-use highwater_proto::internal::{ForwardedRequest, ForwardedResponse};
-use highwater_proto::v1;
+use highwater_wire::internal::forwarded_request::Call;
+use highwater_wire::internal::{ForwardedRequest, ForwardedResponse};
+use highwater_wire::v1;
 use prost::Message;
 use tonic::{Request, Response, Status};
 

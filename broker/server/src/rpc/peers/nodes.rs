@@ -7,8 +7,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use highwater_proto::isolation::Isolation;
-use highwater_proto::{internal, v1};
+use highwater_wire::isolation::Isolation;
+use highwater_wire::{internal, v1};
 use tonic::{Request, Response, Status};
 
 use super::copy_guard::CopyGuard;

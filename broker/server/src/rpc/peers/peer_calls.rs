@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use highwater_proto::{internal, v1};
 use highwater_transport::any_message::{AnyMessage, RawCodec};
+use highwater_wire::{internal, v1};
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use prost::Message;

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use futures::Stream;
 use futures::future::{select_all, try_join_all};
-use highwater_proto::internal;
-use highwater_proto::internal::exchange_request::Message;
 use highwater_transport::grpc;
+use highwater_wire::internal;
+use highwater_wire::internal::exchange_request::Message;
 use parking_lot::RwLock;
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;

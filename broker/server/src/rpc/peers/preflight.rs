@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::join_all;
-use highwater_proto::internal::NodeImage;
+use highwater_wire::internal::NodeImage;
 
 use super::dial::Dialer;
 use super::probe::{PeerReport, ProbeError};

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::{
+use highwater_transport::any_message::{AnyMessage, RawCodec};
+use highwater_wire::internal::{
     FoundingMember, GetFoundingStateRequest, GetFoundingStateResponse, NodeImage,
 };
-use highwater_proto::v1::AuthState;
-use highwater_transport::any_message::{AnyMessage, RawCodec};
+use highwater_wire::v1::AuthState;
 use http::uri::PathAndQuery;
 use prost::Message;
 use tonic::client::Grpc;

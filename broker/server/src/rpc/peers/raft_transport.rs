@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal;
-use highwater_proto::internal::exchange_request::Message;
 use highwater_transport::grpc;
+use highwater_wire::internal;
+use highwater_wire::internal::exchange_request::Message;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 

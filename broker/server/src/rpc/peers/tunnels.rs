@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::{FutureExt, Stream, StreamExt, stream};
-use highwater_proto::internal::{TunnelRequest, TunnelResponse};
 use highwater_transport::grpc;
+use highwater_wire::internal::{TunnelRequest, TunnelResponse};
 use hyper::rt::Executor;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio::net::TcpStream;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryFutureExt};
-use highwater_proto::admin_socket::TARGET_NODE_KEY;
-use highwater_proto::v1;
 use highwater_transport::grpc;
+use highwater_wire::admin_socket::TARGET_NODE_KEY;
+use highwater_wire::v1;
 use http::HeaderMap;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};

@@ -1,9 +1,9 @@
 //! `PubSubService.Publish`: bounds and decodes the request, and reads the call's metadata.
 
 use bytes::Bytes;
-use highwater_proto::batch::LARGE_MESSAGE_BYTES_MAX;
-use highwater_proto::pubsub::v1::{PublishRequest, PublishResponse};
-use highwater_proto::v1;
+use highwater_wire::batch::LARGE_MESSAGE_BYTES_MAX;
+use highwater_wire::pubsub::v1::{PublishRequest, PublishResponse};
+use highwater_wire::v1;
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use tonic::metadata::MetadataMap;
@@ -101,7 +101,7 @@ fn fields(mut message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::pubsub::v1::{Event, Header};
+    use highwater_wire::pubsub::v1::{Event, Header};
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, Fuse};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use highwater_proto::pubsub::v1::{Open, Settlement, SubscribeRequest, SubscribeResponse};
+use highwater_wire::pubsub::v1::{Open, Settlement, SubscribeRequest, SubscribeResponse};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::RightImage;
-use highwater_proto::v1;
+use highwater_wire::internal::RightImage;
+use highwater_wire::v1;
 
 use super::AccessService;
 use crate::access::rights::{AclRules, Operation};

@@ -3,9 +3,9 @@
 
 use std::ops::RangeInclusive;
 
-use highwater_proto::internal::edit_access::Edit;
-use highwater_proto::internal::{RightImage, RuleFilter, RuleFilters, Rules};
-use highwater_proto::v1;
+use highwater_wire::internal::edit_access::Edit;
+use highwater_wire::internal::{RightImage, RuleFilter, RuleFilters, Rules};
+use highwater_wire::v1;
 
 use super::AccessService;
 use crate::access::rights::{self, ANY, AclRules, CLUSTER, CLUSTER_NAME, Operation};

@@ -5,11 +5,11 @@
 
 use std::ops::RangeInclusive;
 
-use highwater_proto::internal::edit_access::Edit;
-use highwater_proto::internal::{
+use highwater_wire::internal::edit_access::Edit;
+use highwater_wire::internal::{
     AddKey, AlterScram, KeyImage, PutUser, RevokeKey, RightImage, ScramImage,
 };
-use highwater_proto::v1::{self, AuthState};
+use highwater_wire::v1::{self, AuthState};
 
 use super::AccessService;
 use super::permissions::validated_rules;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchBuilder, Compression};
-use highwater_proto::v1;
+use highwater_wire::batch::{BatchBuilder, Compression};
+use highwater_wire::v1;
 use serde::Serialize;
 use tokio::sync::watch;
 

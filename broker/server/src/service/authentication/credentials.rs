@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use highwater_proto::v1::AuthState;
+use highwater_wire::v1::AuthState;
 
 use super::Authenticator;
 use super::passwords::WRONG_PASSWORD;

@@ -3,7 +3,7 @@
 //! The sender states who the caller is, so it must be a node of this cluster. It gains no
 //! privileges: a node can already change users and permissions through the internal port.
 
-use highwater_proto::v1::AuthState;
+use highwater_wire::v1::AuthState;
 
 use super::Authenticator;
 use crate::access::{AuthMethod, Principal};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::ScramImage;
-use highwater_proto::v1::AuthState;
+use highwater_wire::internal::ScramImage;
+use highwater_wire::v1::AuthState;
 use tokio::sync::Semaphore;
 
 use super::Authenticator;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use highwater_proto::bounded;
-use highwater_proto::typed::excerpt;
+use highwater_wire::bounded;
+use highwater_wire::typed::excerpt;
 use http::HeaderValue;
 use parking_lot::Mutex;
 use ring::digest;

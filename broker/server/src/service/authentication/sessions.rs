@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use highwater_proto::internal::edit_access::Edit;
-use highwater_proto::internal::session_image::Credential;
-use highwater_proto::internal::{SessionGroups, SessionImage};
-use highwater_proto::v1::AuthState;
+use highwater_wire::internal::edit_access::Edit;
+use highwater_wire::internal::session_image::Credential;
+use highwater_wire::internal::{SessionGroups, SessionImage};
+use highwater_wire::v1::AuthState;
 
 use super::Authenticator;
 use super::passwords::WRONG_PASSWORD;

@@ -2,7 +2,7 @@
 //!
 //! This is advice: the method that performs an action authorizes it again.
 
-use highwater_proto::v1::AuthState;
+use highwater_wire::v1::AuthState;
 
 use super::Authorizer;
 use crate::access::rights::{ANY, Operation};

@@ -1,6 +1,6 @@
 //! Queues audit events, which `service/audit/` writes.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::Authorizer;
 use super::audit_queue::AuditEvent;

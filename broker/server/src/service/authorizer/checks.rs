@@ -6,8 +6,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_proto::internal::RightImage;
-use highwater_proto::v1::AuthState;
+use highwater_wire::internal::RightImage;
+use highwater_wire::v1::AuthState;
 
 use super::Authorizer;
 use super::audit_queue::AuditEvent;

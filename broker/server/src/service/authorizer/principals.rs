@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::typed::excerpt;
+use highwater_wire::typed::excerpt;
 
 use super::Authorizer;
 use crate::access::rights::ANY;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::v1::AuthState;
+use highwater_wire::v1::AuthState;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::Authorizer;

@@ -1,6 +1,6 @@
 //! Authorization and auditing of requests to the schema registry.
 
-use highwater_proto::v1::AuthState;
+use highwater_wire::v1::AuthState;
 
 use super::Authorizer;
 use super::audit_queue::AuditEvent;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::partitioner::partition_for_key;
-use highwater_proto::v1;
+use highwater_wire::partitioner::partition_for_key;
+use highwater_wire::v1;
 
 use super::BackupService;
 use crate::access::{Principal, Resource, Right};

@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::forwarded_request::Call;
-use highwater_proto::v1;
+use highwater_wire::internal::forwarded_request::Call;
+use highwater_wire::v1;
 
 use super::authorizer::Authorizer;
 use super::forwarding::Forwarding;

@@ -3,7 +3,7 @@
 //! Rules match names by prefix. So every name that a pattern matches is allowed if the pattern is
 //! allowed as a name, and so is the pattern of every deny rule within it.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::BackupService;
 use crate::access::rights::{ANY, Operation};

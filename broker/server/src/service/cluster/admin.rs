@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::ClusterService;
 use crate::access::{Principal, Resource, Right};

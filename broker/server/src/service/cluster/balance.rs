@@ -1,7 +1,7 @@
 //! Shows and controls automatic balancing, and the maintenance of nodes.
 
-use highwater_proto::quantity::format_duration;
-use highwater_proto::v1;
+use highwater_wire::quantity::format_duration;
+use highwater_wire::v1;
 
 use super::ClusterService;
 use crate::access::{Principal, Resource, Right};

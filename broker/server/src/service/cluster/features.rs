@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::ClusterService;
 use crate::access::Principal;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::v1::AuthState;
+use highwater_wire::v1::AuthState;
 
 use super::ClusterService;
 use crate::config::TlsStage;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use highwater_proto::{internal, v1};
+use highwater_wire::{internal, v1};
 
 use super::ClusterService;
 use crate::access::Principal;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::watch;
 
 use super::ClusterService;

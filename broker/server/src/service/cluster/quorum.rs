@@ -1,6 +1,6 @@
 //! Describes the metadata group from any node, by calling its leader.
 
-use highwater_proto::internal::{DescribeQuorumRequest, DescribeQuorumResponse};
+use highwater_wire::internal::{DescribeQuorumRequest, DescribeQuorumResponse};
 
 use super::ClusterService;
 use crate::access::{Principal, Resource, Right};

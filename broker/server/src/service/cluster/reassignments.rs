@@ -3,7 +3,7 @@
 //! As in Kafka, permissions on the cluster cover the placement of every topic, internal ones too.
 
 use futures::{StreamExt, stream};
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::ClusterService;
 use super::leadership::find_partition;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, future};
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio_stream::wrappers::WatchStream;
 
 use super::ClusterService;

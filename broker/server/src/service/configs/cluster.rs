@@ -1,8 +1,8 @@
 //! Validates and changes the cluster-wide settings of [`cluster_config`].
 
-use highwater_proto::internal::SetClusterConfig;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::typed::excerpt;
+use highwater_wire::internal::SetClusterConfig;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::typed::excerpt;
 
 use super::{ConfigChange, ConfigService, Setting, ValueKind, changed_list, invalid_resource};
 use crate::access::rights::Operation;

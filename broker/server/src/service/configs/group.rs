@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::SetGroupConfig;
-use highwater_proto::v1;
+use highwater_wire::internal::SetGroupConfig;
+use highwater_wire::v1;
 
 use super::{ConfigChange, ConfigService, Setting};
 use crate::access::rights::Operation;

@@ -8,7 +8,7 @@ mod rates;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 pub(crate) use self::rates::RateSetting;
 use super::authorizer::Authorizer;

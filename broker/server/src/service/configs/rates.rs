@@ -1,7 +1,7 @@
 //! The replication rates, which Kafka's tools change for one broker or for all.
 
-use highwater_proto::internal::SetReplicationRates;
-use highwater_proto::typed::excerpt;
+use highwater_wire::internal::SetReplicationRates;
+use highwater_wire::typed::excerpt;
 
 use super::{ConfigChange, ConfigService, invalid_resource};
 use crate::access::rights::Operation;

@@ -1,6 +1,6 @@
 //! Flow control for a Subscribe stream: the credit that the consumer has granted.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 /// The bytes and records that the broker may still send. One message may overdraw either, so that a
 /// large batch can always be sent.

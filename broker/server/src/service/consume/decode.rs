@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use highwater_filter::DeliveryFilter;
-use highwater_proto::batch::{
+use highwater_wire::batch::{
     BatchError, BatchHeader, BatchSubset, BatchView, Compression, HEADER_BYTES, RecordView, Records,
 };
-use highwater_proto::v1;
+use highwater_wire::v1;
 use prost::Message;
 
 use super::fetch::{Chunk, OVERHEAD_BYTES, RESPONSE_BYTES_MAX, ReadBounds};
@@ -300,7 +300,7 @@ pub(in crate::service) fn truncate(response: &mut v1::FetchResponse, bytes_max: 
 mod tests {
     use std::sync::Arc;
 
-    use highwater_proto::batch::{BatchBuilder, stamped_prefix};
+    use highwater_wire::batch::{BatchBuilder, stamped_prefix};
 
     use super::*;
     use crate::budget::UNRESERVED_BYTES_MAX;

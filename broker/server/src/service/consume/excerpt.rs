@@ -1,7 +1,7 @@
 //! Cuts a stored batch to a reader's quota.
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, BatchView, Compression};
+use highwater_wire::batch::{BatchHeader, BatchView, Compression};
 
 /// The approximate maximum number of excerpts per batch. Each one costs a pass over the whole
 /// batch.

@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use highwater_filter::DeliveryFilter;
-use highwater_proto::batch::{BATCH_BYTES_MAX, BatchHeader};
-use highwater_proto::internal::ForwardFilteredFetchRequest;
-use highwater_proto::v1;
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::{BATCH_BYTES_MAX, BatchHeader};
+use highwater_wire::internal::ForwardFilteredFetchRequest;
+use highwater_wire::v1;
 use prost::Message;
 
 use super::ConsumeService;

@@ -8,12 +8,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
-use highwater_proto::epochs::may_span_recovery;
-use highwater_proto::internal::{
+use highwater_wire::epochs::may_span_recovery;
+use highwater_wire::internal::{
     CursorPosition, CursorRead, CursorReadOutcome, ReadPartitionsRequest, ReadPartitionsResponse,
     ResolvePartitionsRequest, ResolvePartitionsResponse,
 };
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::ConsumeService;
 use super::decode::{AcquiredResources, Attempt, fitting, memory_bytes};

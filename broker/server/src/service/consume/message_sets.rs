@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, MessageFormat, batch_from_message_set};
-use highwater_proto::v1;
+use highwater_wire::batch::{BatchHeader, MessageFormat, batch_from_message_set};
+use highwater_wire::v1;
 
 use super::ConsumeService;
 use super::fetch::{Read, ReadBounds};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchView;
+use highwater_wire::batch::BatchView;
 
 use super::ConsumeService;
 use super::poll_response::{PartitionRead, ResponseBuilder};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use highwater_proto::batch::BatchHeader;
+use highwater_wire::batch::BatchHeader;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 

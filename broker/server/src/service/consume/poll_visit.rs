@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::ConsumeService;
 use super::nearest::REPLICA_CHECK_INTERVAL;

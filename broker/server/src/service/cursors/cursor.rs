@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::CursorService;
 use crate::cluster::TopicView;

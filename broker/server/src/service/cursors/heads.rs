@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use highwater_proto::epochs::may_span_recovery;
+use highwater_wire::epochs::may_span_recovery;
 
 use super::cursor::LogPosition;
 use super::read::PartitionSlice;

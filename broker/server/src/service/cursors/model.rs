@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::epochs::{RECOVERY_STEP, may_span_recovery};
-use highwater_proto::v1;
+use highwater_wire::epochs::{RECOVERY_STEP, may_span_recovery};
+use highwater_wire::v1;
 use proptest::prelude::*;
 
 use super::cursor::{Cursor, LogPosition};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_proto::internal::{CursorPosition, ResolvePartitionsRequest};
-use highwater_proto::v1;
-use highwater_proto::v1::position::At;
+use highwater_wire::internal::{CursorPosition, ResolvePartitionsRequest};
+use highwater_wire::v1;
+use highwater_wire::v1::position::At;
 
 use super::CursorService;
 use super::cursor::{Cursor, LOOKUP_CONCURRENCY, LogPosition, partition_count};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use highwater_proto::epochs::may_span_recovery;
-use highwater_proto::internal::{
+use highwater_wire::epochs::may_span_recovery;
+use highwater_wire::internal::{
     CursorPosition, CursorRead, CursorReadOutcome, ReadPartitionsRequest,
 };
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::CursorService;
 use super::cursor::LogPosition;

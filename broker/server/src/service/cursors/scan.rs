@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
-use highwater_proto::v1;
+use highwater_wire::v1;
 use prost::Message;
 
 use self::forward::Unavailable;

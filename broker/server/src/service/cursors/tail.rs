@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
-use highwater_proto::v1;
+use highwater_wire::v1;
 use prost::Message;
 use tokio::sync::watch;
 use tokio::task::JoinError;

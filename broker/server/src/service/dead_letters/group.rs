@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use highwater_proto::dead_letter::{LOST, OMITTED};
-use highwater_proto::internal::{ProcessLetters, ProcessedLetters};
-use highwater_proto::v1::{self, DeadLetterAction, position::At};
+use highwater_wire::dead_letter::{LOST, OMITTED};
+use highwater_wire::internal::{ProcessLetters, ProcessedLetters};
+use highwater_wire::v1::{self, DeadLetterAction, position::At};
 use prost::Message as _;
 use ring::digest::{Context, SHA256};
 

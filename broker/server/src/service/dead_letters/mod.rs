@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use highwater_proto::internal::{LetterCursor, ProcessLetters};
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1::{
+use highwater_wire::internal::{LetterCursor, ProcessLetters};
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1::{
     self, DeadLetterAction, DeadLetterServiceProcessRequest as Request,
     DeadLetterServiceProcessResponse as Outcome, position::At,
 };

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use highwater_proto::internal::call_queue_request::Request as Call;
-use highwater_proto::internal::{ProcessLetters, ProcessedLetters};
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1::{self, DeadLetterAction};
+use highwater_wire::internal::call_queue_request::Request as Call;
+use highwater_wire::internal::{ProcessLetters, ProcessedLetters};
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1::{self, DeadLetterAction};
 use parking_lot::Mutex;
 
 use super::{DeadLetterService, Outcome, Request};

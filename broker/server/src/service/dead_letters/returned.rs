@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::{COORDINATOR, DeadLetterService};
 use crate::access::{Principal, Resource, Right};

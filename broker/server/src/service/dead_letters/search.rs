@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::v1::{self, DeadLetterAction};
+use highwater_wire::v1::{self, DeadLetterAction};
 
 use super::{DeadLetterService, LISTED_MAX, Outcome, Request, add_letter_outcome};
 use crate::access::Principal;

@@ -1,8 +1,8 @@
 //! Dry runs of changes to users, rules, quotas and the authorization state.
 
-use highwater_proto::internal::edit_access::Edit;
-use highwater_proto::internal::{AlterQuota, PutUser, Rules};
-use highwater_proto::v1::{self, AuthState};
+use highwater_wire::internal::edit_access::Edit;
+use highwater_wire::internal::{AlterQuota, PutUser, Rules};
+use highwater_wire::v1::{self, AuthState};
 
 use super::{DryRunService, Run};
 use crate::access::rights::Operation;

@@ -10,11 +10,11 @@ mod topics;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::change_mirror::Change;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{ChangeMirror, MirrorImage, SetMirrorPatterns};
-use highwater_proto::v1;
-use highwater_proto::v1::dry_run_change::Request;
+use highwater_wire::internal::change_mirror::Change;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{ChangeMirror, MirrorImage, SetMirrorPatterns};
+use highwater_wire::v1;
+use highwater_wire::v1::dry_run_change::Request;
 
 use super::authorizer::Authorizer;
 use super::cluster::ClusterService;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{DeleteQueue, SetGroupConfig, UpdateQueue};
-use highwater_proto::v1;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{DeleteQueue, SetGroupConfig, UpdateQueue};
+use highwater_wire::v1;
 
 use super::{DryRunService, Run, Settings};
 use crate::access::rights::Operation;

@@ -1,9 +1,9 @@
 //! Dry runs of changes to topics, and of the extensions of dead-letter topics that follow them.
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{DeleteTopic, UpdateTopic};
-use highwater_proto::v1;
-use highwater_proto::v1::topic_service_plan_request::Change;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{DeleteTopic, UpdateTopic};
+use highwater_wire::v1;
+use highwater_wire::v1::topic_service_plan_request::Change;
 
 use super::{DryRunService, Run, Settings};
 use crate::access::Principal;

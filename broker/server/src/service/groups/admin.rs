@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use highwater_proto::coverage::Coverage;
-use highwater_proto::internal::forwarded_request::Call;
-use highwater_proto::v1;
+use highwater_wire::coverage::Coverage;
+use highwater_wire::internal::forwarded_request::Call;
+use highwater_wire::v1;
 
 use super::GroupService;
 use crate::access::rights::Operation;

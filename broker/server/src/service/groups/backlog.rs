@@ -1,6 +1,6 @@
 //! Measures a backlog for a client that knows its own offsets (ADR 46).
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::GroupService;
 use crate::access::{Principal, Resource, Right};

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::coverage::Coverage;
-use highwater_proto::v1;
+use highwater_wire::coverage::Coverage;
+use highwater_wire::v1;
 
 use super::GroupService;
 use crate::cluster::SharedView;

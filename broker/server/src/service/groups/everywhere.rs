@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::join_all;
-use highwater_proto::internal::forwarded_request::Call;
-use highwater_proto::{internal, v1};
+use highwater_wire::internal::forwarded_request::Call;
+use highwater_wire::{internal, v1};
 
 use super::GroupService;
 use crate::cluster::peer::PeerError;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, StreamExt};
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::GroupService;
 use crate::access::Principal;

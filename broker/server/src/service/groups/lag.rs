@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::GroupService;
 use crate::cluster::{GroupId, PartitionView, SharedView};

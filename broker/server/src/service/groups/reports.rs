@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
-use highwater_proto::{stall, v1};
+use highwater_wire::{stall, v1};
 
 use super::GroupService;
 use super::lag::next_and_lag;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::{mpsc, watch};
 
 use super::GroupService;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::join_all;
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 pub(super) use self::queues::Expiries;
 use super::finding::{Count, Finding, Kind, sort};

@@ -2,7 +2,7 @@
 
 use std::iter::Sum;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::access::Resource;
 use crate::service::Lag;

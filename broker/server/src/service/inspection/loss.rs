@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures::FutureExt;
-use highwater_proto::v1;
-use highwater_proto::v1::loss_service_preview_request::Change as ConsumerChange;
-use highwater_proto::v1::preview_loss_request::Change;
+use highwater_wire::v1;
+use highwater_wire::v1::loss_service_preview_request::Change as ConsumerChange;
+use highwater_wire::v1::preview_loss_request::Change;
 
 use self::cut::Cut;
 use super::finding::{Count, Finding, Kind, sort};

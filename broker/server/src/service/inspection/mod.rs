@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use parking_lot::Mutex;
 
 use self::attention::{Audiences, Expiries};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use highwater_proto::schedule::PAGE_MAX;
-use highwater_proto::v1::{self, ScheduleState};
+use highwater_wire::schedule::PAGE_MAX;
+use highwater_wire::v1::{self, ScheduleState};
 
 use super::finding::{Count, Finding, Kind};
 use super::{InspectionService, LOOKUP_TIMEOUT};

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::MirrorInspection;
-use highwater_proto::v1::{self, position::At};
 use highwater_storage::StoredEntry;
+use highwater_wire::internal::MirrorInspection;
+use highwater_wire::v1::{self, position::At};
 use tokio::time::timeout;
 
 use super::MirrorService;

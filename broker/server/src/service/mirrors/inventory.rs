@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use highwater_proto::internal::call_mirror_request::Request;
-use highwater_proto::internal::update_queue::Kept;
-use highwater_proto::internal::{
+use highwater_wire::internal::call_mirror_request::Request;
+use highwater_wire::internal::update_queue::Kept;
+use highwater_wire::internal::{
     KeptFilterList, MirroredLetterList, MirroredLetters, QueueFilters, QueueLetters,
     SourceInventory,
 };
-use highwater_proto::schedule::PAGE_MAX;
-use highwater_proto::v1::{self, ScheduleState};
+use highwater_wire::schedule::PAGE_MAX;
+use highwater_wire::v1::{self, ScheduleState};
 
 use super::MirrorService;
 use super::routing::{REQUEST_PARTITIONS_MAX, call_for};

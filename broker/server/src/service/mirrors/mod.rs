@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1;
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1;
 use parking_lot::Mutex;
 
 use self::driver::Driver;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use highwater_proto::internal::call_mirror_request::Request;
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{
+use highwater_wire::internal::call_mirror_request::Request;
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::internal::{
     CallMirrorRequest, CallMirrorResponse, MirrorControllerStatus, MirrorPartitionCall,
     MirrorPartitionCalls, MirrorPartitionReport, MirroredFloor,
 };

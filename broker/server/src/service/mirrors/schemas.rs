@@ -11,8 +11,8 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1;
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1;
 use prost::Message;
 
 use self::source::{ListedVersion, Listing, SourceRegistry, VERSIONS_MAX};

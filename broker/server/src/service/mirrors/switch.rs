@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use highwater_proto::internal::call_mirror_request::Request;
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{FinishMirroredTopics, SuspendedSetting};
-use highwater_proto::v1;
+use highwater_wire::internal::call_mirror_request::Request;
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::internal::{FinishMirroredTopics, SuspendedSetting};
+use highwater_wire::v1;
 use tokio::time::sleep;
 
 use super::{MirrorService, RETRY_INTERVAL};

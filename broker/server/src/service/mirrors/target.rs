@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use highwater_proto::internal::call_mirror_request::Request;
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::internal::{
+use highwater_wire::internal::call_mirror_request::Request;
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::internal::{
     MirrorPartitionCall, MirroredFloor, MirroredLetters, MirroredOffsets, QueueFilters,
 };
-use highwater_proto::v1::{self, position};
+use highwater_wire::v1::{self, position};
 
 use super::MirrorService;
 use super::routing::call_for;

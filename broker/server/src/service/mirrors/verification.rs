@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use highwater_proto::internal::MirrorControllerStatus;
-use highwater_proto::internal::call_mirror_request::Request;
-use highwater_proto::internal::mirror_partition_call::Change;
-use highwater_proto::v1;
+use highwater_wire::internal::MirrorControllerStatus;
+use highwater_wire::internal::call_mirror_request::Request;
+use highwater_wire::internal::mirror_partition_call::Change;
+use highwater_wire::v1;
 use tokio::time::sleep;
 
 use super::switch::{check_selection, selection};

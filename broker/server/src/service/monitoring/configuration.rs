@@ -1,6 +1,6 @@
 //! The configuration with which a node is running, for the console of any node.
 
-use highwater_proto::internal::{GetStatisticsRequest, NodeSetting};
+use highwater_wire::internal::{GetStatisticsRequest, NodeSetting};
 
 use super::MonitoringService;
 use crate::access::rights::Operation;

@@ -2,7 +2,7 @@
 //!
 //! Health reports each fault once, and a partition only if the faults do not explain its state.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::cluster::NodeId;
 use crate::service::offset_range;

@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures::FutureExt;
-pub(crate) use highwater_proto::internal::Measure;
+pub(crate) use highwater_wire::internal::Measure;
 use parking_lot::Mutex;
 
 use self::cached::Cached;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::stream::{StreamExt, TryStreamExt};
-use highwater_proto::internal::forwarded_request::Call;
-use highwater_proto::v1;
+use highwater_wire::internal::forwarded_request::Call;
+use highwater_wire::v1;
 
 use super::OffsetService;
 use crate::access::rights::Operation;

@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::internal::{GroupRange, MeasureBacklogsRequest};
-use highwater_proto::v1;
+use highwater_wire::internal::{GroupRange, MeasureBacklogsRequest};
+use highwater_wire::v1;
 
 use super::PartitionService;
 use super::record_counter::{DeferredBatch, END_READS_MAX, RecordCounter, count_with_deferred};

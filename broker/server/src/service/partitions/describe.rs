@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::{internal, v1};
+use highwater_wire::{internal, v1};
 
 use super::PartitionService;
 use crate::access::{Principal, Resource, Right};

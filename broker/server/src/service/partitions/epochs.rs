@@ -1,14 +1,14 @@
 //! Leader epoch lookups, by which readers detect that a recovery has truncated the log.
 //!
-//! [`highwater_proto::epochs`] defines the rule. Nodes below feature level 6 do not support the
+//! [`highwater_wire::epochs`] defines the rule. Nodes below feature level 6 do not support the
 //! lookup, so look up an epoch only when
-//! [`may_span_recovery`](highwater_proto::epochs::may_span_recovery) holds.
+//! [`may_span_recovery`](highwater_wire::epochs::may_span_recovery) holds.
 
 use std::time::Duration;
 
-use highwater_proto::epochs::{RECOVERY_STEP, last_before_recovery, truncated_to};
-use highwater_proto::v1;
-use highwater_proto::v1::find_epoch_request::Target;
+use highwater_wire::epochs::{RECOVERY_STEP, last_before_recovery, truncated_to};
+use highwater_wire::v1;
+use highwater_wire::v1::find_epoch_request::Target;
 
 use super::PartitionService;
 use super::positions::check_epoch;

@@ -1,6 +1,6 @@
 //! Looks up offsets, by position or by time, in partitions that this node leads.
 
-use highwater_proto::epochs::may_span_recovery;
+use highwater_wire::epochs::may_span_recovery;
 
 use super::PartitionService;
 use crate::access::{Principal, Resource, Right};

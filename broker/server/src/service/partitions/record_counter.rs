@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use highwater_proto::batch::BatchHeader;
+use highwater_wire::batch::BatchHeader;
 
 use crate::budget::BatchKey;
 use crate::env::{Clock, Tasks};

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::poll_immediate;
-use highwater_proto::batch::{
+use highwater_wire::batch::{
     self, BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView, Compression,
     SchemaMismatch, ValidateDepth,
 };
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::ProduceService;
 use super::size_limits::{batch_limits, check_batch_bytes, kafka_batch_limits};

@@ -2,10 +2,10 @@
 //! apply to, and claims fences. The leader evaluates them (`replica/core/conditions.rs`).
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, BatchHeader, BatchLimits, Compression};
-use highwater_proto::conditions::{SeveralPartitions, check_name, common_partition};
-use highwater_proto::partitioner::partition_for_key;
-use highwater_proto::v1;
+use highwater_wire::batch::{BatchBuilder, BatchHeader, BatchLimits, Compression};
+use highwater_wire::conditions::{SeveralPartitions, check_name, common_partition};
+use highwater_wire::partitioner::partition_for_key;
+use highwater_wire::v1;
 use prost::Message;
 
 use super::ProduceService;

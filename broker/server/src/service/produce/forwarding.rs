@@ -8,8 +8,8 @@ use std::slice;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use highwater_proto::batch::BATCH_BYTES_MAX;
-use highwater_proto::{internal, v1};
+use highwater_wire::batch::BATCH_BYTES_MAX;
+use highwater_wire::{internal, v1};
 
 use super::ProduceService;
 use super::append::AppendMode;

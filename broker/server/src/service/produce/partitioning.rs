@@ -7,11 +7,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use highwater_proto::batch::{
-    BATCH_BYTES_MAX, BatchBuilder, BatchError, Compression, HEADER_BYTES,
-};
-use highwater_proto::partitioner::partition_for_key;
-use highwater_proto::v1;
+use highwater_wire::batch::{BATCH_BYTES_MAX, BatchBuilder, BatchError, Compression, HEADER_BYTES};
+use highwater_wire::partitioner::partition_for_key;
+use highwater_wire::v1;
 use prost::Message;
 
 use super::ProduceService;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, Compression};
-use highwater_proto::v1;
+use highwater_wire::batch::{BatchHeader, Compression};
+use highwater_wire::v1;
 use prost::Message;
 
 use super::ProduceService;

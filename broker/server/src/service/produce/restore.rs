@@ -3,8 +3,8 @@
 //! The backup format is the client's concern.
 
 use bytes::Bytes;
-use highwater_proto::batch::{self, BatchError, BatchHeader, BatchLimits};
-use highwater_proto::v1;
+use highwater_wire::batch::{self, BatchError, BatchHeader, BatchLimits};
+use highwater_wire::v1;
 
 use super::ProduceService;
 use crate::access::Principal;

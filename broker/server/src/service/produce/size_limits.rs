@@ -1,6 +1,6 @@
 //! The size limits of records and batches, by topic, protocol and feature level. See ADR 35.
 
-use highwater_proto::batch::{
+use highwater_wire::batch::{
     BATCH_BYTES_MAX, BatchLimits, LARGE_BATCHES_LEVEL, LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX,
 };
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::ProduceService;
 use super::append::{BatchInfo, TransactionPermit, ValidBatch};

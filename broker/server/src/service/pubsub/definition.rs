@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use highwater_filter::DeliveryFilter;
-use highwater_proto::pubsub::v1::Open;
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::pubsub::v1::Open;
+use highwater_wire::v1::{self, position::At};
 
 use super::PubSubService;
 use super::start::parse_start;

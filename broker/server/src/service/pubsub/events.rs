@@ -5,10 +5,10 @@
 //! thus receives exactly the headers that were published, through whichever protocol.
 
 use bytes::Bytes;
-use highwater_proto::cloud_event::{SPEC_VERSION, conform};
-use highwater_proto::pubsub::v1::{Delivery, Event, Header, Position};
-use highwater_proto::timestamp::rfc3339;
-use highwater_proto::v1;
+use highwater_wire::cloud_event::{SPEC_VERSION, conform};
+use highwater_wire::pubsub::v1::{Delivery, Event, Header, Position};
+use highwater_wire::timestamp::rfc3339;
+use highwater_wire::v1;
 use uuid::Uuid;
 
 use crate::error::BrokerError;

@@ -13,11 +13,11 @@ use std::time::Duration;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use highwater_proto::pubsub::v1::{Open, Settlement, SubscribeResponse};
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1;
-use highwater_proto::v1::work_request::Message as Request;
-use highwater_proto::v1::work_response::Message as Response;
+use highwater_wire::pubsub::v1::{Open, Settlement, SubscribeResponse};
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1;
+use highwater_wire::v1::work_request::Message as Request;
+use highwater_wire::v1::work_response::Message as Response;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::StreamMap;
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use highwater_proto::batch::BatchError;
-use highwater_proto::conditions::check_name;
-use highwater_proto::pubsub::v1::{Position, PublishRequest, PublishResponse};
-use highwater_proto::v1;
+use highwater_wire::batch::BatchError;
+use highwater_wire::conditions::check_name;
+use highwater_wire::pubsub::v1::{Position, PublishRequest, PublishResponse};
+use highwater_wire::v1;
 use prost::Message;
 
 use super::PubSubService;

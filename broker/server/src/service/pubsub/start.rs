@@ -1,7 +1,7 @@
 //! Parses where a subscription or an unnamed stream begins.
 
-use highwater_proto::v1::position::{At, End, Start};
-use highwater_proto::{timestamp, v1};
+use highwater_wire::v1::position::{At, End, Start};
+use highwater_wire::{timestamp, v1};
 
 use crate::error::BrokerError;
 use crate::service::error::invalid;

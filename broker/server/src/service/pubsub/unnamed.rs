@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use highwater_filter::Filter;
-use highwater_proto::pubsub::v1::{Open, Position, SubscribeResponse};
-use highwater_proto::v1;
+use highwater_wire::pubsub::v1::{Open, Position, SubscribeResponse};
+use highwater_wire::v1;
 use prost::Message;
 use tokio::time::Sleep;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::DescribeQueues;
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::v1;
+use highwater_wire::internal::DescribeQueues;
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::v1;
 
 use super::previews::PreviewReader;
 use super::{QueueService, count_or, parse_offset, select_partitions};

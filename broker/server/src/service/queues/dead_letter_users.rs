@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::DeadLetterUsers;
-use highwater_proto::v1::AuthState;
+use highwater_wire::internal::DeadLetterUsers;
+use highwater_wire::v1::AuthState;
 
 use super::QueueService;
 use crate::access::dead_letters::DEAD_LETTER_USERS_LEVEL;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::{FutureExt, TryStreamExt};
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::internal::update_queue::Kept;
-use highwater_proto::internal::{AwaitStarted, PinSettings, QueueImage};
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::internal::update_queue::Kept;
+use highwater_wire::internal::{AwaitStarted, PinSettings, QueueImage};
+use highwater_wire::v1::{self, position::At};
 
 use super::kept_filters::Waiting;
 use super::{DeadLetterRole, QueueService, parse_offset, select_partitions};

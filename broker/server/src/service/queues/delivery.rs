@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures::TryFutureExt;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::watch;
 
 use super::{QueueService, check_max};

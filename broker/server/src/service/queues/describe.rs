@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{FutureExt, StreamExt};
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::internal::{CallQueueRequest, DescribeQueues, DescribedQueue};
-use highwater_proto::queue::{estimate_outcomes, matches_search};
-use highwater_proto::v1::{self, QueuePartitionState as State};
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::internal::{CallQueueRequest, DescribeQueues, DescribedQueue};
+use highwater_wire::queue::{estimate_outcomes, matches_search};
+use highwater_wire::v1::{self, QueuePartitionState as State};
 
 use super::routing::CONCURRENT_CALLS_MAX;
 use super::{QueueService, count_or, select_partitions};

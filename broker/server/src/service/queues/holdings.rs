@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use highwater_proto::queue::isolation_window;
-use highwater_proto::v1;
+use highwater_wire::queue::isolation_window;
+use highwater_wire::v1;
 
 /// How long a worker gets no messages, so that it becomes idle for one that must run alone.
 const DRAIN_MAX: Duration = Duration::from_secs(1);

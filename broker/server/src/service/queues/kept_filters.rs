@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use futures::TryStreamExt;
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::internal::update_queue::Kept;
-use highwater_proto::internal::{CountMessages, KeptFilterList, WaitingOffsets};
-use highwater_proto::v1;
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::internal::update_queue::Kept;
+use highwater_wire::internal::{CountMessages, KeptFilterList, WaitingOffsets};
+use highwater_wire::v1;
 
 use super::{QueueService, select_partitions};
 use crate::access::rights::Operation;

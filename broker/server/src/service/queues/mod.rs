@@ -21,7 +21,7 @@ mod workers;
 
 use std::sync::Arc;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::watch;
 
 pub(super) use self::dead_letter_users::DeadLetterRole;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use futures::TryStreamExt;
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::internal::count_messages::Selection as Counted;
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::internal::count_messages::Selection as Counted;
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1::{self, position::At};
 
 use super::risks::MessageCount;
 use super::{QueueService, check_max, parse_offset, select_partitions};

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use highwater_filter::Filter;
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::v1::{self, position::At};
 
 use super::QueueService;
 use crate::access::Principal;

@@ -1,9 +1,9 @@
 //! Purges a queue, or counts what a purge would finish.
 
 use futures::{FutureExt, StreamExt};
-use highwater_proto::internal::PurgeMessages;
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::v1;
+use highwater_wire::internal::PurgeMessages;
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::v1;
 
 use super::routing::CONCURRENT_CALLS_MAX;
 use super::{QueueService, parse_offset, select_partitions};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::internal::{AcquireMessages, CallQueueResponse};
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1;
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::internal::{AcquireMessages, CallQueueResponse};
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1;
 
 use super::delivery::{
     EMPTY_BACKOFF, bytes_max, deduct_wait, held_bytes, lock_ms, parse_wait, payload_bytes,

@@ -1,7 +1,7 @@
 //! Converts `QueueService.Redrive` to the steps in which leaders process dead letters.
 
-use highwater_proto::internal::ProcessLetters;
-use highwater_proto::v1::{
+use highwater_wire::internal::ProcessLetters;
+use highwater_wire::v1::{
     self, DeadLetterAction, DeadLetterServiceProcessRequest as Request,
     DeadLetterServiceProcessResponse as Outcome,
 };

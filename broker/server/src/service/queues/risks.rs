@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
-use highwater_proto::internal::CountMessages;
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::internal::count_messages::Selection;
+use highwater_wire::internal::CountMessages;
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::internal::count_messages::Selection;
 
 use super::routing::CONCURRENT_CALLS_MAX;
 use super::{QueueService, select_partitions};
@@ -160,7 +160,7 @@ impl QueueService {
 mod tests {
     use std::collections::BTreeMap;
 
-    use highwater_proto::deletion::DESTRUCTIVE_QUEUE_KEYS;
+    use highwater_wire::deletion::DESTRUCTIVE_QUEUE_KEYS;
 
     use super::*;
     use crate::cluster::GroupConfig;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::internal::{CallQueueRequest, CallQueueResponse, PurgeMessages};
-use highwater_proto::v1;
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::internal::{CallQueueRequest, CallQueueResponse, PurgeMessages};
+use highwater_wire::v1;
 
 use super::operations::parse_selection;
 use super::{QueueService, select_partitions};

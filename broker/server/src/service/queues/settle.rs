@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use highwater_proto::internal::call_queue_request::Request;
-use highwater_proto::internal::{CallQueueResponse, SettleMessages};
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1::{self, SettleAction};
+use highwater_wire::internal::call_queue_request::Request;
+use highwater_wire::internal::{CallQueueResponse, SettleMessages};
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1::{self, SettleAction};
 
 use super::delivery::receipts;
 use super::routing::CONCURRENT_CALLS_MAX;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1;
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1;
 use tokio::sync::watch;
 
 use super::delivery::{EMPTY_BACKOFF, bytes_max, parse_wait, payload_bytes};

@@ -1,7 +1,7 @@
 //! Setting and listing quotas.
 
-use highwater_proto::internal::AlterQuota;
-use highwater_proto::internal::edit_access::Edit;
+use highwater_wire::internal::AlterQuota;
+use highwater_wire::internal::edit_access::Edit;
 
 use super::QuotaService;
 use crate::access::rights::Operation;

@@ -7,7 +7,7 @@ mod token_bucket;
 
 use std::sync::Arc;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use self::buckets::QuotaBuckets;
 use super::authorizer::Authorizer;

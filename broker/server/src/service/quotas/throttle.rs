@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use highwater_proto::v1::AuthState;
+use highwater_wire::v1::AuthState;
 use parking_lot::Mutex;
 use tokio::time::Sleep;
 

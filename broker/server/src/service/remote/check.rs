@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_proto::internal::{CallRemoteRequest, CallRemoteResponse, RemoteCall};
-use highwater_proto::v1;
+use highwater_wire::internal::{CallRemoteRequest, CallRemoteResponse, RemoteCall};
+use highwater_wire::v1;
 
 use super::{RESPONSE_TIMEOUT, RemoteService, SCRUB_TIMEOUT};
 use crate::access::Principal;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::internal::{CallRemoteRequest, CallRemoteResponse, RemoteCall};
-use highwater_proto::v1;
+use highwater_wire::internal::{CallRemoteRequest, CallRemoteResponse, RemoteCall};
+use highwater_wire::v1;
 
 use super::authorizer::Authorizer;
 use super::shared::Shared;

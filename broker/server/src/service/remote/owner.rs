@@ -1,7 +1,7 @@
 //! Hands a cluster's objects over to it from a copy or an original that owns them.
 
-use highwater_proto::internal::CallRemoteRequest;
-use highwater_proto::v1;
+use highwater_wire::internal::CallRemoteRequest;
+use highwater_wire::v1;
 
 use super::RemoteService;
 use crate::access::{Principal, Resource};

@@ -1,7 +1,7 @@
 //! Collects the results of scrubs from the partitions' leaders.
 
-use highwater_proto::internal::{CallRemoteRequest, RemoteCall};
-use highwater_proto::v1;
+use highwater_wire::internal::{CallRemoteRequest, RemoteCall};
+use highwater_wire::v1;
 
 use super::check::millis;
 use super::{HIDDEN_ERROR, RESPONSE_TIMEOUT, RemoteService, SCRUB_TIMEOUT};

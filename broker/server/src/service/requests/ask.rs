@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::{self, Stream, StreamExt};
-use highwater_proto::{internal, v1};
+use highwater_wire::{internal, v1};
 use litemap::LiteMap;
 use prost::Message;
 use v1::ask_all_response::Message as AskAllMessage;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::BrokerError;

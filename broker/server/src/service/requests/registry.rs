@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use futures::{Stream, stream};
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::RequestService;
 use crate::access::{Principal, Resource, Right};

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::schedule::describe_recurrence;
-use highwater_proto::v1;
+use highwater_wire::schedule::describe_recurrence;
+use highwater_wire::v1;
 use prost::Message;
 
 use super::authorizer::Authorizer;

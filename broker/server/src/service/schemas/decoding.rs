@@ -11,8 +11,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::v1;
 use highwater_schemas::{SchemaType, Unions};
+use highwater_wire::v1;
 
 pub(crate) use self::resolve::SchemaDecoder;
 use self::resolve::{Registration, Resolution, Resolutions};

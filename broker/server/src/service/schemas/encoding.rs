@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
-use highwater_proto::v1;
-use highwater_proto::v1::schema_service_get_schema_request::Key;
 use highwater_schemas::limits::ENCODED_BYTES_MAX;
 use highwater_schemas::selector::Selector;
 use highwater_schemas::{Encoder, Schema};
+use highwater_wire::schema::{LATEST_VERSION, SchemaKey};
+use highwater_wire::v1;
+use highwater_wire::v1::schema_service_get_schema_request::Key;
 
 use super::SchemaService;
 use super::decoding::CHUNK_TIME_MAX;

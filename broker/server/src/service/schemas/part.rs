@@ -1,8 +1,8 @@
 //! The parts of a record that can have a schema, and the subjects that serializers use for them.
 
 use bytes::Bytes;
-use highwater_proto::schema::{Framed, KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER};
-use highwater_proto::v1;
+use highwater_wire::schema::{Framed, KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER};
+use highwater_wire::v1;
 
 /// The part of a record that a schema describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

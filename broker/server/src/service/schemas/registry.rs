@@ -1,7 +1,7 @@
 //! The schema registry's requests: authorization and audit records. Any node accepts them.
 
-use highwater_proto::v1;
-use highwater_proto::v1::schema_service_list_versions_request::Filter;
+use highwater_wire::v1;
+use highwater_wire::v1::schema_service_list_versions_request::Filter;
 
 use super::SchemaService;
 use crate::access::Principal;

@@ -9,9 +9,9 @@ use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchError, BatchHeader, Compression, SchemaMismatch};
-use highwater_proto::schema::{SchemaKey, VALUE_SCHEMA_HEADER};
-use highwater_proto::v1;
+use highwater_wire::batch::{BatchError, BatchHeader, Compression, SchemaMismatch};
+use highwater_wire::schema::{SchemaKey, VALUE_SCHEMA_HEADER};
+use highwater_wire::v1;
 
 use super::SchemaService;
 use super::part::Part;

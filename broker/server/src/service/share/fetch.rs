@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_proto::batch::BatchHeader;
+use highwater_wire::batch::BatchHeader;
 use tokio::sync::watch;
 
 use super::acknowledge::{ShareRequest, ShareTopics};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
-use highwater_proto::v1::{self, position};
+use highwater_wire::v1::{self, position};
 
 use super::{SharePartitionError, ShareService};
 use crate::access::rights::Operation;

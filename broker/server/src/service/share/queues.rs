@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::v1::{self, position};
+use highwater_wire::v1::{self, position};
 
 use super::ShareService;
 use crate::access::rights::Operation;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::TopicService;
 use crate::access::rights::Operation;

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::dead_letter::retention_changes;
-use highwater_proto::internal::UpdateTopic;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::v1;
+use highwater_wire::dead_letter::retention_changes;
+use highwater_wire::internal::UpdateTopic;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::v1;
 
 use super::TopicService;
 use crate::access::rights::Operation;

@@ -1,8 +1,8 @@
 //! Deletes topics, and records at the start of a partition.
 
 use futures::StreamExt;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::{internal, v1};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::{internal, v1};
 use uuid::Uuid;
 
 use super::TopicService;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::deletion::Deletion;
-use highwater_proto::internal::{
+use highwater_wire::deletion::Deletion;
+use highwater_wire::internal::{
     PreviewRetentionRequest, PreviewRetentionResponse, RetentionPreview,
 };
 
@@ -183,7 +183,7 @@ impl TopicService {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::deletion::DESTRUCTIVE_TOPIC_KEYS;
+    use highwater_wire::deletion::DESTRUCTIVE_TOPIC_KEYS;
 
     use super::*;
     use crate::cluster::topic_config::key_names;

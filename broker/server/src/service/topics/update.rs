@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use std::sync::Arc;
 
-use highwater_proto::deletion::Deletion;
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::v1::topic_service_plan_request::Change;
-use highwater_proto::{internal, v1};
+use highwater_wire::deletion::Deletion;
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::v1::topic_service_plan_request::Change;
+use highwater_wire::{internal, v1};
 
 use super::TopicService;
 use super::creation::split;

@@ -1,7 +1,7 @@
 //! Transactions for Kafka clients, which send their requests to the coordinator or the partition's
 //! leader themselves.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::TransactionService;
 use crate::access::rights::Operation;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::TransactionService;
 use crate::access::rights::Operation;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::{internal, v1};
+use highwater_wire::{internal, v1};
 
 use super::TransactionService;
 use crate::access::{Principal, Resource, Right};

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use highwater_proto::v1::{self, TransactionState};
+use highwater_wire::v1::{self, TransactionState};
 
 use super::TransactionService;
 use crate::access::{Principal, Resource};
@@ -15,7 +15,7 @@ use crate::transactions::{PAGE_MAX, UNFINISHED_STATES};
 
 /// A health check reports a transaction that has been open for the default timeout or longer.
 pub(in crate::service) const LONG_OPEN_MS: u64 =
-    highwater_proto::transaction::TIMEOUT_MS_DEFAULT as u64;
+    highwater_wire::transaction::TIMEOUT_MS_DEFAULT as u64;
 /// The most transactions that a health check reports.
 const REPORTED_MAX: usize = 10;
 /// How long a health check waits for the coordinators.

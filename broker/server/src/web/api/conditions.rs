@@ -1,8 +1,8 @@
 //! Reads a publish request's conditions: `?expected_offset=` and the `Idempotency-Key` header.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use highwater_proto::conditions::check_name;
-use highwater_proto::v1;
+use highwater_wire::conditions::check_name;
+use highwater_wire::v1;
 
 use crate::service::PublishPermit;
 use crate::web::http_error::HttpError;

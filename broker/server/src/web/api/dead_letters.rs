@@ -5,9 +5,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::Uri;
-use highwater_proto::dead_letter::parse_range;
-use highwater_proto::v1::{self, DeadLetterAction};
-use highwater_proto::views::queue::DeadLetterView;
+use highwater_wire::dead_letter::parse_range;
+use highwater_wire::v1::{self, DeadLetterAction};
+use highwater_wire::views::queue::DeadLetterView;
 use serde::{Deserialize, Serialize};
 
 use super::listing::page_size;

@@ -114,6 +114,6 @@ fn operations_have_one_json_request_and_one_json_response() {
         let bodies = successes.filter_map(|(_, it)| it["content"].get("application/json"));
         assert!(bodies.map(Value::to_string).collect::<BTreeSet<_>>().len() <= 1, "{id}");
         let types = members(&operation["requestBody"]["content"]).map(|(name, _)| name);
-        assert!(types.filter(|it| highwater_proto::media_type::is_json(it)).count() <= 1, "{id}");
+        assert!(types.filter(|it| highwater_wire::media_type::is_json(it)).count() <= 1, "{id}");
     }
 }

@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1;
-use highwater_proto::views::service::InstanceView;
+use highwater_wire::v1;
+use highwater_wire::views::service::InstanceView;
 use serde::Serialize;
 
 use super::query;

@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1;
-use highwater_proto::v1::loss_service_preview_request::Change;
+use highwater_wire::v1;
+use highwater_wire::v1::loss_service_preview_request::Change;
 use serde::{Deserialize, Serialize};
 
 use super::query;

@@ -8,8 +8,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1;
-use highwater_proto::views::transaction::BlockingTransactionView;
+use highwater_wire::v1;
+use highwater_wire::views::transaction::BlockingTransactionView;
 use serde::Serialize;
 
 use super::listing::Selection;

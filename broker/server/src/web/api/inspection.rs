@@ -7,9 +7,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
-use highwater_proto::v1;
-use highwater_proto::v1::preview_loss_request::Change;
-use highwater_proto::views::inspection::{Attention, LossPreview};
+use highwater_wire::v1;
+use highwater_wire::v1::preview_loss_request::Change;
+use highwater_wire::views::inspection::{Attention, LossPreview};
 
 use super::query;
 use crate::web::Web;

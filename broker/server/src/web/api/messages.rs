@@ -8,9 +8,9 @@ use axum::extract::{Request, State};
 use axum::http::{Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use highwater_proto::duration;
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1::{self, SettleAction};
+use highwater_wire::duration;
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1::{self, SettleAction};
 use serde::{Deserialize, Serialize};
 
 use super::listing::page_size;

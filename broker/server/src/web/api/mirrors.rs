@@ -7,8 +7,8 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1;
-use highwater_proto::views::mirror::{Mirror, MirrorVerification};
+use highwater_wire::v1;
+use highwater_wire::views::mirror::{Mirror, MirrorVerification};
 use serde::{Deserialize, Serialize};
 
 use super::{MIRRORS_PATH, duration_parameter, query};

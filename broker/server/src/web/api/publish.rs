@@ -7,10 +7,10 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use highwater_proto::deletion::WARNING_KEY;
-use highwater_proto::event_json::ChosenSchemas;
-use highwater_proto::v1;
 use highwater_schemas::selector::Selector;
+use highwater_wire::deletion::WARNING_KEY;
+use highwater_wire::event_json::ChosenSchemas;
+use highwater_wire::v1;
 use prost::Message;
 use serde::Serialize;
 

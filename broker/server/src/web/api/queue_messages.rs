@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1;
-use highwater_proto::views::queue::{BrowsedMessageView, ChangedCountView, StuckMessageView};
+use highwater_wire::v1;
+use highwater_wire::views::queue::{BrowsedMessageView, ChangedCountView, StuckMessageView};
 use serde::{Deserialize, Serialize};
 
 use super::listing::page_size;

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::internal::AlterQuota;
+use highwater_wire::internal::AlterQuota;
 use serde::{Deserialize, Serialize};
 
 use super::query;

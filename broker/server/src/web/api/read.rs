@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use highwater_filter::Filter;
-use highwater_proto::{media_type, v1};
+use highwater_wire::{media_type, v1};
 use serde::Deserialize;
 
 use super::listing::page_size;

@@ -7,11 +7,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::schedule::{generated_id, listed_state};
-use highwater_proto::v1::new_schedule::Time;
-use highwater_proto::v1::recurrence::Rule;
-use highwater_proto::views::schedule::{ScheduleDetailView, ScheduleView, ScheduledEventView};
-use highwater_proto::{duration, timestamp, v1};
+use highwater_wire::schedule::{generated_id, listed_state};
+use highwater_wire::v1::new_schedule::Time;
+use highwater_wire::v1::recurrence::Rule;
+use highwater_wire::views::schedule::{ScheduleDetailView, ScheduleView, ScheduledEventView};
+use highwater_wire::{duration, timestamp, v1};
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
 

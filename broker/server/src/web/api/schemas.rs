@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use highwater_proto::views;
+use highwater_wire::views;
 use schemars::generate::{Contract, SchemaSettings};
 use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use schemars::{JsonSchema, Schema, SchemaGenerator};

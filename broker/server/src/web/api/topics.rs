@@ -9,8 +9,8 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1;
-use highwater_proto::views::topic::TopicSummaryView;
+use highwater_wire::v1;
+use highwater_wire::views::topic::TopicSummaryView;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

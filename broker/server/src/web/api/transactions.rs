@@ -8,8 +8,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1;
-use highwater_proto::views::transaction::{
+use highwater_wire::v1;
+use highwater_wire::views::transaction::{
     AbortOutcomeView, TransactionSummaryView, TransactionView,
 };
 use serde::Serialize;

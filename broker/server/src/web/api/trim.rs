@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use futures::{FutureExt, StreamExt, stream};
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::v1::{self, position::At};
 use serde::{Deserialize, Serialize};
 
 use crate::service::CallError;

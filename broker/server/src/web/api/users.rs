@@ -7,9 +7,9 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::permission::ResourceType;
-use highwater_proto::views::access::{CreatedKeyView, KeySummaryView, UserView};
-use highwater_proto::{duration, v1};
+use highwater_wire::permission::ResourceType;
+use highwater_wire::views::access::{CreatedKeyView, KeySummaryView, UserView};
+use highwater_wire::{duration, v1};
 use serde::{Deserialize, Serialize};
 
 use super::listing::Selection;

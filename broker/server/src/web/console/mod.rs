@@ -21,7 +21,7 @@ use std::sync::Arc;
 use axum::http::{StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Router, middleware};
-use highwater_proto::v1::AuthState;
+use highwater_wire::v1::AuthState;
 use maud::{Markup, html};
 
 use self::access::{quotas, session, user, users};

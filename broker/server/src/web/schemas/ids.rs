@@ -1,8 +1,8 @@
 //! The routes that find a schema by the ID or GUID that an event carries.
 
 use axum::Json;
-use highwater_proto::v1;
-use highwater_proto::v1::schema_service_get_schema_request::Key;
+use highwater_wire::v1;
+use highwater_wire::v1::schema_service_get_schema_request::Key;
 use serde_json::{Value, json};
 
 use super::request::{Call, DEFAULT_CONTEXT};

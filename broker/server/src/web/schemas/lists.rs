@@ -9,8 +9,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
-use highwater_proto::v1;
-use highwater_proto::v1::schema_service_list_versions_request::Filter;
+use highwater_wire::v1;
+use highwater_wire::v1::schema_service_list_versions_request::Filter;
 use serde::Serialize;
 use serde_json::json;
 

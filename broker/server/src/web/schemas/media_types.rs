@@ -4,8 +4,8 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
-use highwater_proto::media_type::{essence, is_json};
-use highwater_proto::typed::excerpt;
+use highwater_wire::media_type::{essence, is_json};
+use highwater_wire::typed::excerpt;
 
 use crate::web::http_error::HttpError;
 

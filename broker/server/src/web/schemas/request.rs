@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
-use highwater_proto::schema::LATEST_VERSION;
-use highwater_proto::typed::{self, excerpt};
-use highwater_proto::v1;
+use highwater_wire::schema::LATEST_VERSION;
+use highwater_wire::typed::{self, excerpt};
+use highwater_wire::v1;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::Request;
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1::{self, CompatibilityLevel, SchemaMode};
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1::{self, CompatibilityLevel, SchemaMode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

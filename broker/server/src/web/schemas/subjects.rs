@@ -3,10 +3,10 @@
 use axum::Json;
 use axum::extract::Request;
 use futures::TryStreamExt;
-use highwater_proto::schema::LATEST_VERSION;
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1;
-use highwater_proto::v1::schema_service_list_versions_request::Filter;
+use highwater_wire::schema::LATEST_VERSION;
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1;
+use highwater_wire::v1::schema_service_list_versions_request::Filter;
 use serde_json::{Value, json};
 
 use super::lists;

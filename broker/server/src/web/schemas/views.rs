@@ -1,6 +1,6 @@
 //! The JSON forms of schemas and versions.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 

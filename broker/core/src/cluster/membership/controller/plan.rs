@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use highwater_proto::v1::MoveReason;
+use highwater_wire::v1::MoveReason;
 
 use crate::cluster::NodeId;
 use crate::cluster::placement::ClusterState;

@@ -1,6 +1,6 @@
 //! Tests of mirrors and tiering in the metadata. Every command is followed by a snapshot's restore.
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     AddPartitions, DeleteTopic, FinishMirroredTopics, MirrorSurvey, MirrorSwitch,
     PartitionPlacement, RecordRecovery, SetMirrorPatterns, SuspendedSetting, UpdateTopic,
 };

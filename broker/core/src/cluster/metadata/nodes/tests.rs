@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{
     AdmitNode, DrainNode, FinishReassignment, FoundingMember, JoinNode, MetadataOutcome,
     NodeStarted, RaiseFeatureLevel, ReassignPartition, ReplaceMetadataReplica, RetireNode,
 };
@@ -172,11 +172,11 @@ fn partitions_are_added_once() {
     let mut machine = machine();
     apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
     let add = |partitions, id: &str, nodes: &[NodeId]| {
-        Command::AddPartitions(highwater_proto::internal::AddPartitions {
+        Command::AddPartitions(highwater_wire::internal::AddPartitions {
             name: "a".into(),
             id: id.into(),
             partitions,
-            placements: vec![highwater_proto::internal::PartitionPlacement {
+            placements: vec![highwater_wire::internal::PartitionPlacement {
                 nodes: nodes.to_vec(),
                 is_pinned: false,
             }],

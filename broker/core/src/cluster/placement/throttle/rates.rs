@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::SetReplicationRates;
+use highwater_wire::internal::SetReplicationRates;
 
 use crate::cluster::NodeId;
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use highwater_proto::internal::{GroupMessage, PeerBatch};
+use highwater_wire::internal::{GroupMessage, PeerBatch};
 use parking_lot::Mutex;
 
 use crate::cluster::{GroupId, NodeId, ReplicaId};
@@ -149,7 +149,7 @@ impl ShaperState {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::internal::{RaftEntry, RaftMessage};
+    use highwater_wire::internal::{RaftEntry, RaftMessage};
 
     use super::*;
 

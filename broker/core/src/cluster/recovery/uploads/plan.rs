@@ -8,12 +8,12 @@ mod tests;
 
 use std::ops::Range;
 
-use highwater_proto::epochs::may_span_recovery;
-use highwater_proto::internal::{CopyHistory, UploadsContinuation};
-use highwater_proto::v1::UploadsChoice;
 use highwater_remote::format::ListedObject;
 use highwater_remote::inventory::{History, StoredPartition};
 use highwater_remote::{Store, StoreError};
+use highwater_wire::epochs::may_span_recovery;
+use highwater_wire::internal::{CopyHistory, UploadsContinuation};
+use highwater_wire::v1::UploadsChoice;
 
 use crate::replica::RemotePointer;
 

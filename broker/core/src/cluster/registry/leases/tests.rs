@@ -1,6 +1,6 @@
 //! Tests of lease expiry, with fixed cases and with random renewals, stalls and leader changes.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use proptest::prelude::*;
 
 use super::*;

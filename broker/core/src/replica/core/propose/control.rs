@@ -1,8 +1,8 @@
 //! Drafts the entries that hold no records. Each is acknowledged once it is committed or applied.
 
 use bytes::Bytes;
-use highwater_proto::internal::{AdvanceLogStart, MembersChange};
-use highwater_proto::v1::Acks;
+use highwater_wire::internal::{AdvanceLogStart, MembersChange};
+use highwater_wire::v1::Acks;
 use prost::Message as _;
 use raft::eraftpb::EntryType;
 

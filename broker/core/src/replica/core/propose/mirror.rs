@@ -4,7 +4,7 @@
 //! it for good. The leader checks this against its log rather than the metadata, so no mirrored
 //! batch follows a client's batch even if a node's metadata is stale.
 
-use highwater_proto::v1::Acks;
+use highwater_wire::v1::Acks;
 use prost::Message as _;
 
 use super::Draft;

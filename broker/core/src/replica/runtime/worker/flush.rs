@@ -5,8 +5,8 @@ use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use highwater_proto::internal::{GroupMessage, PeerBatch};
 use highwater_storage::HardState;
+use highwater_wire::internal::{GroupMessage, PeerBatch};
 use litemap::LiteMap;
 
 use super::{IterationResult, Worker};

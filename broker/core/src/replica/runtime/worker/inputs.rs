@@ -6,8 +6,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater_proto::internal::{AppendedAck, PeerBatch, Quiesce};
 use highwater_storage::{StagedCompaction, StorageError};
+use highwater_wire::internal::{AppendedAck, PeerBatch, Quiesce};
 use raft::eraftpb::Message;
 use tokio::sync::oneshot;
 

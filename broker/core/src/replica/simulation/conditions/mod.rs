@@ -12,8 +12,8 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_proto::v1::FenceClaim;
+use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::v1::FenceClaim;
 use rand::Rng;
 use rand::rngs::SmallRng;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
-use highwater_proto::batch::BatchHeader;
 use highwater_storage::StoredEntry;
+use highwater_wire::batch::BatchHeader;
 
 use super::{Batch, Identity, Reply, Request};
 use crate::error::{BrokerError, ConditionError};

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use highwater_proto::v1::FenceClaim;
+use highwater_wire::v1::FenceClaim;
 use rand::Rng;
 
 use super::oracle::Oracle;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::internal::AdvanceLogStart;
 use highwater_storage::StoredEntry;
+use highwater_wire::internal::AdvanceLogStart;
 use prost::Message as _;
 
 use super::MIRROR_TIMESTAMP;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_proto::internal::{LockedOffsets, StoredLock};
+use highwater_wire::internal::{LockedOffsets, StoredLock};
 
 use super::limits::UNFINISHED_MAX;
 use crate::replica::OffsetSet;

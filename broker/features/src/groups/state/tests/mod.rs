@@ -4,7 +4,7 @@ mod clients;
 mod model;
 mod transactions;
 
-use highwater_proto::internal::GroupValue;
+use highwater_wire::internal::GroupValue;
 
 use super::*;
 

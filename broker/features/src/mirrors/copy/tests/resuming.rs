@@ -1,6 +1,6 @@
 //! What a copy checks before it resumes: the source's last records, and its tombstone settings.
 
-use highwater_proto::batch::Compacted;
+use highwater_wire::batch::Compacted;
 
 use super::*;
 use crate::mirrors::source::SourceSetting;

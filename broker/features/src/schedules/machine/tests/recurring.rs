@@ -1,7 +1,7 @@
 //! Tests of recurring schedules.
 
-use highwater_proto::internal::DeclareSchedule;
-use highwater_proto::v1::recurrence::Rule;
+use highwater_wire::internal::DeclareSchedule;
+use highwater_wire::v1::recurrence::Rule;
 
 use super::*;
 use crate::schedules::Declaration;

@@ -6,9 +6,9 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use highwater_proto::admin_socket::TARGET_NODE_KEY;
-use highwater_proto::responder::FORWARDER_HEADER;
 use highwater_transport::socket_path::PATH_BYTES_MAX;
+use highwater_wire::admin_socket::TARGET_NODE_KEY;
+use highwater_wire::responder::FORWARDER_HEADER;
 use http::request::Parts;
 use http::{Request, Response, Uri, header};
 use parking_lot::Mutex;

@@ -18,7 +18,7 @@ mod identity;
 mod relay;
 mod target;
 
-use highwater_proto::admin_socket::TARGET_NODE_KEY;
+use highwater_wire::admin_socket::TARGET_NODE_KEY;
 use http::HeaderMap;
 use tonic::Status;
 

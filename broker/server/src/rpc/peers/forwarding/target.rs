@@ -5,8 +5,8 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use highwater_proto::admin_socket::TARGET_NODE_KEY;
-use highwater_proto::responder::FORWARDER_HEADER;
+use highwater_wire::admin_socket::TARGET_NODE_KEY;
+use highwater_wire::responder::FORWARDER_HEADER;
 use http::{Request, Uri};
 use http_body_util::BodyExt;
 use tonic::Status;

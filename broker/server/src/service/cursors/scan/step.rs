@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::{LANE_BYTES_MAX, Scan};
 use crate::cluster::TopicView;

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use highwater_proto::stall::STALL_MS;
+use highwater_wire::stall::STALL_MS;
 
 use crate::access::{Principal, Resource};
 use crate::service::inspection::InspectionService;

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::stall::STALL_MS;
-use highwater_proto::v1::{self, QueuePartitionState as State};
+use highwater_wire::stall::STALL_MS;
+use highwater_wire::v1::{self, QueuePartitionState as State};
 
 use super::groups::letter_finding;
 use crate::access::Resource;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::quantity::format_duration;
-use highwater_proto::v1;
+use highwater_wire::quantity::format_duration;
+use highwater_wire::v1;
 
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};

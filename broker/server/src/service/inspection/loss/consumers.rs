@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::Preview;
 use crate::access::{Principal, Resource, Right};

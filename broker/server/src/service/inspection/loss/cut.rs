@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::Preview;
 use crate::access::{Principal, Resource};

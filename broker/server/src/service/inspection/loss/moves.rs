@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::Preview;
 use super::cut::Cut;

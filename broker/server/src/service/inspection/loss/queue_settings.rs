@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::PreviewRetentionRequest;
-use highwater_proto::internal::count_messages::Selection;
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::internal::PreviewRetentionRequest;
+use highwater_wire::internal::count_messages::Selection;
+use highwater_wire::v1::{self, position::At};
 
 use super::Preview;
 use super::consumers::letter_loss;

@@ -1,8 +1,8 @@
 //! Warns of what a change destroys, in the calls that cannot ask for confirmation.
 
-use highwater_proto::deletion::DESTRUCTIVE_QUEUE_KEYS;
-use highwater_proto::v1::loss_service_preview_request::Change;
-use highwater_proto::v1::{self, position::At};
+use highwater_wire::deletion::DESTRUCTIVE_QUEUE_KEYS;
+use highwater_wire::v1::loss_service_preview_request::Change;
+use highwater_wire::v1::{self, position::At};
 
 use crate::access::{Principal, Resource};
 use crate::cluster::QueueSettings;

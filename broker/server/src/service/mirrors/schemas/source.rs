@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use highwater_proto::typed::excerpt;
-use highwater_proto::v1;
 use highwater_schemas::versions::{RULE_SETTINGS, UNSUPPORTED_SETTINGS, has_content};
+use highwater_wire::typed::excerpt;
+use highwater_wire::v1;
 use http::HeaderValue;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! Adds up the nodes' series of one topic, consumer group or queue, for its charts.
 
 use futures::future::join_all;
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     GetStatisticsRequest, HistoryQuery, Measure, NodeHistory, Series, TopicProducer,
 };
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::Hash;
 use std::time::Duration;
 
-use highwater_proto::internal::{DeliveryRates, Measure, ThroughputSample};
+use highwater_wire::internal::{DeliveryRates, Measure, ThroughputSample};
 
 use super::series::{Owner, Sample};
 use crate::cluster::{GroupId, QueueId, SharedView};

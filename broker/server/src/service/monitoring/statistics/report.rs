@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     CoordinatedGroup, GetStatisticsRequest, GetStatisticsResponse, GroupPosition, LedPartition,
 };
 

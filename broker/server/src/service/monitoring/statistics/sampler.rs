@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater_proto::internal::Measure;
-use highwater_proto::v1;
+use highwater_wire::internal::Measure;
+use highwater_wire::v1;
 use tokio::sync::watch;
 
 use super::meter::{

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use highwater_proto::internal::{Measure, Series};
+use highwater_wire::internal::{Measure, Series};
 
 /// An hour of samples.
 const SAMPLES_MAX: usize = 240;

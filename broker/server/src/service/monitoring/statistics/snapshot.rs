@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::internal::{
+use highwater_wire::internal::{
     CoordinatedGroup, DeliveryRates, GetStatisticsRequest, GetStatisticsResponse, GroupPosition,
     LedPartition, ThroughputSample,
 };
-use highwater_proto::stall::STALL_MS;
-use highwater_proto::v1;
+use highwater_wire::stall::STALL_MS;
+use highwater_wire::v1;
 
 use super::visible::Audiences;
 use crate::cluster::{GroupId, NodeId, NodeView, QueueView, SharedView, TopicView};

@@ -18,8 +18,8 @@ use std::collections::hash_map::Entry;
 use std::time::Duration;
 
 use foldhash::HashMap;
-use highwater_proto::v1::work_request::Message as Request;
-use highwater_proto::v1::{self, QueueReceipt, SettleAction};
+use highwater_wire::v1::work_request::Message as Request;
+use highwater_wire::v1::{self, QueueReceipt, SettleAction};
 
 use self::pulls::Pulls;
 use self::settlements::{Renewal, SETTLE_TIMEOUT, Settlements};

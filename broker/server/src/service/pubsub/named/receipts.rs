@@ -6,9 +6,9 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Buf, BufMut};
-use highwater_proto::pubsub::v1::{Outcome, Settlement};
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1::{QueueReceipt, SettleAction};
+use highwater_wire::pubsub::v1::{Outcome, Settlement};
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1::{QueueReceipt, SettleAction};
 
 use crate::cluster::QueueId;
 use crate::error::BrokerError;

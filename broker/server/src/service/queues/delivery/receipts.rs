@@ -3,7 +3,7 @@
 //! JavaScript's numbers are exact only up to there, and ts-proto's default code throws on larger
 //! ones. A delivery ID has 64 bits, so its highest 11 travel in the unused bits of `generation`.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::error::BrokerError;
 use crate::queues::Receipt;

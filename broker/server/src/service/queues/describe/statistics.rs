@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::DescribedQueue;
-use highwater_proto::v1;
+use highwater_wire::internal::DescribedQueue;
+use highwater_wire::v1;
 
 use super::{Detail, selection, summarize};
 use crate::cluster::{QueueId, QueueView};

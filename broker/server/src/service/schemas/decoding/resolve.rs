@@ -8,9 +8,9 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::schema::{Framed, SchemaKey};
-use highwater_proto::v1;
 use highwater_schemas::{Schema, Unions};
+use highwater_wire::schema::{Framed, SchemaKey};
+use highwater_wire::v1;
 use parking_lot::Mutex;
 
 use super::{Part, SchemaSource};

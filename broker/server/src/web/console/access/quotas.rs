@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use highwater_proto::internal::AlterQuota;
-use highwater_proto::quantity::Quantity;
-use highwater_proto::v1;
+use highwater_wire::internal::AlterQuota;
+use highwater_wire::quantity::Quantity;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use crate::service::Action;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use highwater_proto::duration;
-use highwater_proto::permission::ResourceType;
-use highwater_proto::v1;
+use highwater_wire::duration;
+use highwater_wire::permission::ResourceType;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::quotas;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use highwater_proto::v1::{self, AuthState};
+use highwater_wire::v1::{self, AuthState};
 use maud::{Markup, html};
 
 use super::user;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use highwater_proto::balance::describe_reason;
-use highwater_proto::quantity::format_duration;
-use highwater_proto::v1;
+use highwater_wire::balance::describe_reason;
+use highwater_wire::quantity::format_duration;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::{health, nodes};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
-use highwater_proto::internal::NodeSetting;
+use highwater_wire::internal::NodeSetting;
 use maud::{Markup, html};
 
 use crate::service::NodeId;

@@ -1,7 +1,7 @@
 //! Renders the cluster's health, as `broker-cli cluster health` reports it.
 
-use highwater_proto::v1;
-use highwater_proto::views::inspection::events_at_risk;
+use highwater_wire::v1;
+use highwater_wire::views::inspection::events_at_risk;
 use maud::{Markup, html};
 
 use super::nodes;

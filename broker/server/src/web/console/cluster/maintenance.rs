@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use highwater_proto::quantity::Quantity;
+use highwater_wire::quantity::Quantity;
 use maud::{Markup, html};
 
 use super::node_tables::Member;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::{configuration, maintenance};

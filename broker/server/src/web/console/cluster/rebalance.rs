@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::balance;

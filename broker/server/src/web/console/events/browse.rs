@@ -5,7 +5,7 @@ mod query;
 
 use axum::http::StatusCode;
 use highwater_filter::FieldPath;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::rows::EventTable;

@@ -7,8 +7,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use highwater_filter::{Filter, Part};
-use highwater_proto::v1;
 use highwater_schemas::{SchemaType, Unions};
+use highwater_wire::v1;
 use maud::{Markup, html};
 use prost::Message;
 

@@ -1,6 +1,6 @@
 //! Names the open transactions at which readers stop.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use crate::service::Hold;

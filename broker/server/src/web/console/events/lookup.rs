@@ -1,6 +1,6 @@
 //! Fetches one event by its offset, even if an open transaction still hides it from consumers.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use crate::budget::Reservation;
 use crate::service::Isolation;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use highwater_filter::{FieldPath, Filter, Part};
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::decoded;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
-use highwater_proto::quantity::format_duration;
-use highwater_proto::v1::{self, MirroredTopicState};
+use highwater_wire::quantity::format_duration;
+use highwater_wire::v1::{self, MirroredTopicState};
 use maud::{Markup, html};
 
 use super::verification;

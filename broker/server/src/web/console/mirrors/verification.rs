@@ -1,6 +1,6 @@
 //! Renders what a mirror's topics lack, before and after a switch.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use crate::web::console::ui::parts::{Tone, badge};

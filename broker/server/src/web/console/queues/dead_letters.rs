@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_proto::dead_letter;
-use highwater_proto::v1;
+use highwater_wire::dead_letter;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 pub(in crate::web) use crate::service::is_dead_letter_topic as is_topic;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use highwater_proto::v1;
-use highwater_proto::v1::preview_loss_request::Change;
+use highwater_wire::v1;
+use highwater_wire::v1::preview_loss_request::Change;
 use maud::html;
 
 use super::frame::{self, QUEUE_ID, amount};

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Html;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use crate::service::Action;

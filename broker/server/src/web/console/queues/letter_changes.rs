@@ -8,8 +8,8 @@ use std::time::Duration;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
-use highwater_proto::dead_letter::parse_range;
-use highwater_proto::v1::{self, DeadLetterAction, DeadLetterServiceProcessRequest as Step};
+use highwater_wire::dead_letter::parse_range;
+use highwater_wire::v1::{self, DeadLetterAction, DeadLetterServiceProcessRequest as Step};
 use maud::html;
 
 use super::dead_letters::{process, single};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use highwater_proto::v1::{
+use highwater_wire::v1::{
     self, DeadLetterServiceProcessRequest as Request, DeadLetterServiceProcessResponse as Outcome,
 };
 use maud::{Markup, html};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
-use highwater_proto::queue::matches_search;
-use highwater_proto::v1;
+use highwater_wire::queue::matches_search;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::states;

@@ -6,8 +6,8 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
 use highwater_filter::Filter;
-use highwater_proto::queue::message_state_name;
-use highwater_proto::v1::{self, QueueMessageState};
+use highwater_wire::queue::message_state_name;
+use highwater_wire::v1::{self, QueueMessageState};
 use maud::{Markup, html};
 
 use super::frame::{self, button};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
-use highwater_proto::v1::{self, QueueMessageState, QueuePartitionState};
+use highwater_wire::v1::{self, QueueMessageState, QueuePartitionState};
 use maud::{Markup, html};
 
 use super::frame::{self, amount, button};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::html;
 
 use super::frame;

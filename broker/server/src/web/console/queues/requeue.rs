@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
-use highwater_proto::v1::{self, DeadLetterAction};
+use highwater_wire::v1::{self, DeadLetterAction};
 use maud::{Markup, html};
 
 use super::dead_letters::{self, LetterState, Origin};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1;
-use highwater_proto::v1::loss_service_preview_request::Change;
+use highwater_wire::v1;
+use highwater_wire::v1::loss_service_preview_request::Change;
 use maud::{Markup, html};
 
 use super::frame::{self, QUEUE_ID};

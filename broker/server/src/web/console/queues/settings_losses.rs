@@ -1,6 +1,6 @@
 //! The confirmation of queue settings that delete or pass over events.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::frame::amount;

@@ -1,7 +1,7 @@
 //! The colours and explanations of a queue's states.
 
-use highwater_proto::queue::state_name;
-use highwater_proto::v1::{self, QueuePartitionState as State};
+use highwater_wire::queue::state_name;
+use highwater_wire::v1::{self, QueuePartitionState as State};
 use maud::{Markup, html};
 
 use crate::web::console::ui::parts::{Tone, badge};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use highwater_proto::schedule::listed_state;
-use highwater_proto::v1;
+use highwater_wire::schedule::listed_state;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::schedule::{cancel_link, due, later_times, rule, state_badge};

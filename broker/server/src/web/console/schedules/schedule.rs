@@ -6,8 +6,8 @@ use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
 use highwater_filter::{Filter, Part};
-use highwater_proto::schedule::{describe_recurrence, state_name};
-use highwater_proto::v1::{self, ScheduleState};
+use highwater_wire::schedule::{describe_recurrence, state_name};
+use highwater_wire::v1::{self, ScheduleState};
 use maud::{Markup, html};
 
 use crate::service::{Action, DecodedRecord, ScheduleDetail};

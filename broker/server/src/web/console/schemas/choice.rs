@@ -2,8 +2,8 @@
 //!
 //! An option's value is [`NONE`], or a selector that a space and a Protobuf message may follow.
 
-use highwater_proto::v1;
 use highwater_schemas::selector::Selector;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::schema_text::type_name;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1::SchemaServiceDeleteRequest as Deletion;
-use highwater_proto::v1::schema_service_list_versions_request::Filter;
+use highwater_wire::v1::SchemaServiceDeleteRequest as Deletion;
+use highwater_wire::v1::schema_service_list_versions_request::Filter;
 use maud::{Markup, html};
 
 use super::versions::{fetch_version, list_versions, read_name};

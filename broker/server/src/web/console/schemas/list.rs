@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
-use highwater_proto::v1::{self, DeletedFilter};
+use highwater_wire::v1::{self, DeletedFilter};
 use maud::{Markup, html};
 
 use super::schema_text::{deleted_badge, type_name};

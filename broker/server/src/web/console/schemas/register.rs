@@ -5,9 +5,9 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{Html, Response};
-use highwater_proto::schema::LATEST_VERSION;
-use highwater_proto::v1;
 use highwater_schemas::selector::parse_reference;
+use highwater_wire::schema::LATEST_VERSION;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::schema_text::FormattedText;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::Uri;
-use highwater_proto::schema::LATEST_VERSION;
-use highwater_proto::v1;
+use highwater_wire::schema::LATEST_VERSION;
+use highwater_wire::v1;
 use maud::{Markup, html};
 use similar::{Change, ChangeTag, TextDiff};
 

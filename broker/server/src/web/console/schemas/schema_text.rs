@@ -1,6 +1,6 @@
 //! Formats schemas and their attributes for the pages of the schema registry.
 
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use crate::web::console::events::payload::{TEXT_BYTES_MAX, colour, indent};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
-use highwater_proto::v1::{self, CompatibilityLevel, SchemaMode};
+use highwater_wire::v1::{self, CompatibilityLevel, SchemaMode};
 use maud::html;
 
 use crate::web::Web;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
-use highwater_proto::schema::LATEST_VERSION;
-use highwater_proto::v1;
-use highwater_proto::v1::schema_service_list_versions_request::Filter;
+use highwater_wire::schema::LATEST_VERSION;
+use highwater_wire::v1;
+use highwater_wire::v1::schema_service_list_versions_request::Filter;
 use maud::{Markup, html};
 
 use super::schema_text::{FormattedText, deleted_badge, type_name};

@@ -1,7 +1,7 @@
 //! Fetches the versions of the subject that a page is about.
 
-use highwater_proto::v1::schema_service_list_versions_request::Filter;
-use highwater_proto::v1::{self, DeletedFilter};
+use highwater_wire::v1::schema_service_list_versions_request::Filter;
+use highwater_wire::v1::{self, DeletedFilter};
 
 use crate::service::CallError;
 use crate::web::Web;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use highwater_proto::v1;
-use highwater_proto::v1::preview_loss_request::Change;
+use highwater_wire::v1;
+use highwater_wire::v1::preview_loss_request::Change;
 use maud::{Markup, html};
 
 use super::partitions;

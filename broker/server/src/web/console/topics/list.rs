@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use crate::service::topic_config::TieringConfig;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
-use highwater_proto::quantity::Quantity;
-use highwater_proto::v1;
+use highwater_wire::quantity::Quantity;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::topic::{Tab, TopicPage};

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use highwater_proto::v1;
-use highwater_proto::views::transaction::transaction_state;
+use highwater_wire::v1;
+use highwater_wire::views::transaction::transaction_state;
 use maud::{Markup, html};
 
 use super::transaction::{open_for, path, timeout};

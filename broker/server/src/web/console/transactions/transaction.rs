@@ -6,8 +6,8 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use highwater_proto::v1::{self, TransactionState};
-use highwater_proto::views::transaction::transaction_state;
+use highwater_wire::v1::{self, TransactionState};
+use highwater_wire::views::transaction::transaction_state;
 use maud::{Markup, html};
 
 use crate::service::Action;

@@ -4,9 +4,9 @@
 
 use std::fmt::Display;
 
-use highwater_proto::quantity::format_duration;
-pub(in crate::web) use highwater_proto::quantity::format_size as size;
-pub(in crate::web) use highwater_proto::timestamp::rfc3339;
+use highwater_wire::quantity::format_duration;
+pub(in crate::web) use highwater_wire::quantity::format_size as size;
+pub(in crate::web) use highwater_wire::timestamp::rfc3339;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use highwater_proto::timestamp;
+use highwater_wire::timestamp;
 
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;

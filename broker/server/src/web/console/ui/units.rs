@@ -1,7 +1,7 @@
 //! Durations and sizes in forms, as people type and read them.
 
-use highwater_proto::duration;
-use highwater_proto::quantity::{Quantity, sum_terms};
+use highwater_wire::duration;
+use highwater_wire::quantity::{Quantity, sum_terms};
 
 /// How a form shows a limit that is not set.
 pub(in crate::web) const UNLIMITED: &str = "unlimited";

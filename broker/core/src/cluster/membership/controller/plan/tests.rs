@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{FinishReassignment, NodeImage, ReassignPartitions, ReplicaLoad};
+use highwater_wire::internal::metadata_command::Command;
+use highwater_wire::internal::{FinishReassignment, NodeImage, ReassignPartitions, ReplicaLoad};
 
 use super::*;
 use crate::cluster::metadata::Metadata;

@@ -1,9 +1,9 @@
 //! Tests of the choice between a replica's copy and the object store.
 
 use futures::executor::block_on;
-use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_remote::MemoryStore;
 use highwater_remote::format::{Kind, Manifest, Name, ObjectBuilder};
+use highwater_wire::batch::{BatchBuilder, Compression};
 
 use super::*;
 

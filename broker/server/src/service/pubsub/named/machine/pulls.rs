@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_proto::queue::isolation_window;
-use highwater_proto::v1;
+use highwater_wire::queue::isolation_window;
+use highwater_wire::v1;
 
 use crate::cluster::NodeId;
 

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
-use highwater_proto::queue::RECEIPTS_MAX;
-use highwater_proto::v1::{self, QueueReceipt, SettleAction};
+use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::v1::{self, QueueReceipt, SettleAction};
 
 use crate::cluster::NodeId;
 use crate::service::pubsub::named::receipts::Action;

@@ -17,7 +17,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use highwater_filter::FieldPath;
-use highwater_proto::{escape, v1};
+use highwater_wire::{escape, v1};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::query::{EventQuery, PARAMETERS};

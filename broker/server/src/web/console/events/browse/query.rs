@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use highwater_filter::{FieldPath, Filter};
-use highwater_proto::v1;
+use highwater_wire::v1;
 
 use super::BROWSED_PARTITIONS_MAX;
 use crate::service::{

@@ -1,7 +1,7 @@
 //! The fields that describe an event, in the forms that publish and schedule one.
 
 use axum::http::StatusCode;
-use highwater_proto::v1;
+use highwater_wire::v1;
 use maud::{Markup, html};
 
 use crate::budget::Reservation;

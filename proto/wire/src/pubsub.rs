@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-/// Messages and the service of package `highwater.pubsub.v1`.
+/// The messages of package `highwater.pubsub.v1`.
 pub use crate::generated::pubsub::v1;
 
 impl v1::Header {

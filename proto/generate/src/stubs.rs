@@ -1,0 +1,70 @@
+//! Decides which gRPC stubs are generated, and into which crate.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use prost_build::{Service, ServiceGenerator};
+
+use crate::INTERNAL_PACKAGE;
+
+/// The services whose generated clients `highwater-client` calls. These go into `highwater-wire`.
+const USED_BY_THE_CLIENT: [&str; 6] = [
+    "AskService",
+    "AuditService",
+    "ClusterService",
+    "GroupService",
+    "RegistryService",
+    "ShareGroupService",
+];
+
+/// The only internal services with a stub: the broker's tests call them. The broker itself
+/// dispatches by path.
+const USED_BY_TESTS: [&str; 3] = ["NodeService", "RaftTransportService", "RelayService"];
+
+/// Generates the stubs, and collects those of `highwater-proto`.
+#[derive(Clone, Default)]
+pub struct Stubs {
+    by_package: Rc<RefCell<BTreeMap<String, String>>>,
+}
+
+impl Stubs {
+    /// Returns the code of `package` that belongs in `highwater-proto`.
+    pub fn take(&self, package: &str) -> String {
+        self.by_package.borrow_mut().remove(package).unwrap_or_default()
+    }
+}
+
+impl ServiceGenerator for Stubs {
+    fn generate(&mut self, service: Service, wire_crate: &mut String) {
+        let mut by_package = self.by_package.borrow_mut();
+        let proto_crate = by_package.entry(service.package.clone()).or_default();
+        let name = service.proto_name.as_str();
+        if service.package == INTERNAL_PACKAGE {
+            if USED_BY_TESTS.contains(&name) {
+                write_client(&service, proto_crate);
+            }
+            return;
+        }
+        if USED_BY_THE_CLIENT.contains(&name) {
+            write_client(&service, wire_crate);
+        } else {
+            write_client(&service, proto_crate);
+        }
+        write_server(&service, proto_crate);
+    }
+}
+
+fn write_client(service: &Service, code: &mut String) {
+    let builder = tonic_prost_build::configure().build_server(false);
+    builder.service_generator().generate(service.clone(), code);
+}
+
+/// Default bodies let a released trait gain methods. With them, tonic replaces the associated type
+/// of a response stream by a box, which would break the released implementations of such a service.
+fn write_server(service: &Service, code: &mut String) {
+    let has_response_stream = service.methods.iter().any(|method| method.server_streaming);
+    let builder = tonic_prost_build::configure().build_client(false);
+    let builder = builder.generate_default_stubs(!has_response_stream);
+    builder.service_generator().generate(service.clone(), code);
+}

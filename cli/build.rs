@@ -1,1 +1,1 @@
-../broker/core/build.rs
+../broker/build.rs

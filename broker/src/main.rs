@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Parser;
-use highwater_broker::config::{Command, CommandLine, Config, ConfigCommand};
+use clap::{CommandFactory, FromArgMatches};
+use highwater_broker::config::{BuildInfo, Command, CommandLine, Config, ConfigCommand};
 use highwater_broker::{Broker, StartError, certificate_warnings, open_files, service_manager};
 use highwater_wire::escape;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -32,7 +32,7 @@ const EXIT_TIME_MAX: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
     allocator::shorten_purge_delay();
-    let command_line = CommandLine::parse();
+    let command_line = parse_command_line();
     // Skipping such a variable would select the default, such as another data directory.
     if let Some((name, _)) = std::env::vars_os().find(|(name, value)| {
         name.as_encoded_bytes().starts_with(b"HIGHWATER_") && value.to_str().is_none()
@@ -42,10 +42,11 @@ fn main() -> ExitCode {
     }
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let config = match Config::from_command_line(&command_line, environment) {
+    let mut config = match Config::from_command_line(&command_line, environment) {
         Ok(config) => config,
         Err(error) => return exit_with_error(EXIT_CONFIG, &error.to_string()),
     };
+    config.build = BuildInfo { commit: env!("HIGHWATER_COMMIT"), is_optimized: cfg!(optimized) };
     match command_line.invocation.command {
         Some(Command::Config { command: ConfigCommand::Check }) => {
             check(&config, command_line.cluster)
@@ -56,6 +57,12 @@ fn main() -> ExitCode {
         Some(Command::Config { command: ConfigCommand::Print }) => print(&config),
         None => run(config),
     }
+}
+
+/// Like `CommandLine::parse`, with the commit in `--version`.
+fn parse_command_line() -> CommandLine {
+    let matches = CommandLine::command().version(env!("HIGHWATER_BUILD")).get_matches();
+    CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
 fn exit_with_error(code: u8, why: &str) -> ExitCode {
@@ -111,7 +118,7 @@ fn print(config: &Config) -> ExitCode {
 
 fn run(config: Config) -> ExitCode {
     logging::start(&config);
-    if !highwater_broker_core::env::IS_OPTIMIZED {
+    if !config.build.is_optimized {
         tracing::warn!(
             "this build is not optimized, and is several times slower than a release; to measure or deploy, build with --release, or set HIGHWATER_BUILD_PROFILE=release for Compose"
         );

@@ -15,14 +15,6 @@ use rand::{RngCore, SeedableRng};
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
 
-/// The version and commit of this build.
-pub const BUILD: &str = env!("HIGHWATER_BUILD");
-/// The commit that the program was built from.
-pub const COMMIT: &str = env!("HIGHWATER_COMMIT");
-/// Whether this build is fully optimized. The profiles `dev` and `quick` are not.
-#[doc(hidden)]
-pub const IS_OPTIMIZED: bool = cfg!(optimized);
-
 /// Reads time. Durations and timeouts use [`Clock::monotonic`]; only record timestamps use
 /// [`Clock::wall_ms`].
 pub trait Clock: Send + Sync + Debug {

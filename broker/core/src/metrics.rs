@@ -89,6 +89,9 @@ struct KindLabels {
     kind: &'static str,
 }
 
+/// The commit of a broker that another program embeds.
+pub const UNKNOWN_COMMIT: &str = "unknown";
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct VersionLabels {
     version: &'static str,
@@ -245,16 +248,13 @@ impl Metrics {
 
     /// Creates the metrics with a custom limit on per-topic and per-group series.
     pub fn with_series_max(series_max: u32) -> Self {
-        Self::create(series_max, false)
+        Self::for_broker(series_max, false, UNKNOWN_COMMIT)
     }
 
-    /// Creates metrics that have no series for single partitions (`metrics.compact`).
+    /// Creates the metrics of a broker that was built from `commit`. Compact metrics have no series
+    /// for single partitions (`metrics.compact`).
     #[doc(hidden)]
-    pub fn compact(series_max: u32) -> Self {
-        Self::create(series_max, true)
-    }
-
-    fn create(series_max: u32, is_compact: bool) -> Self {
+    pub fn for_broker(series_max: u32, is_compact: bool, commit: &'static str) -> Self {
         let mut metrics = Self {
             registry: Registry::with_prefix(PREFIX),
             sync_seconds: latency_histogram(),
@@ -310,6 +310,7 @@ impl Metrics {
             cluster: parking_lot::Mutex::default(),
             compact: is_compact.then(parking_lot::Mutex::default),
         };
+        metrics.register_build(commit);
         metrics.register_log_and_raft();
         metrics.register_requests();
         metrics.groups.register(&mut metrics.registry);
@@ -327,12 +328,14 @@ impl Metrics {
         metrics
     }
 
+    fn register_build(&mut self, commit: &'static str) {
+        let build = Family::<VersionLabels, Gauge>::default();
+        build.get_or_create(&VersionLabels { version: env!("CARGO_PKG_VERSION"), commit }).set(1);
+        self.registry.register("build_info", "Version and commit of the broker; always 1", build);
+    }
+
     fn register_log_and_raft(&mut self) {
         let registry = &mut self.registry;
-        let build = Family::<VersionLabels, Gauge>::default();
-        let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("HIGHWATER_COMMIT"));
-        build.get_or_create(&VersionLabels { version, commit }).set(1);
-        registry.register("build_info", "Version and commit of the broker; always 1", build);
         registry.register(
             "sync_seconds",
             "Duration of one sync, which may cover several replicas",

@@ -4,6 +4,7 @@
 //! still fail on a port in use.
 
 mod addresses;
+mod build_info;
 mod credentials;
 mod descriptions;
 mod error;
@@ -36,6 +37,7 @@ use crate::cluster::{BalancePolicy, ConfirmationPolicy, NodeConfig, NodeId, WORK
 
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
+pub use build_info::BuildInfo;
 pub use error::{ConfigError, Origin};
 pub use internal_tls::InternalTlsMode;
 pub(crate) use internal_tls::TlsStage;
@@ -375,6 +377,9 @@ pub struct Config {
     pub metrics_compact: bool,
     /// `auth.metadata_age_ms_max`: how long a node that is cut off keeps serving clients.
     pub auth_metadata_age_ms_max: u64,
+    /// The build of the program. No key sets it.
+    #[doc(hidden)]
+    pub build: BuildInfo,
     /// `traces.headers`: sent with every request to the collector.
     pub(crate) traces_headers: http::HeaderMap,
     origins: LiteMap<String, Origin>,

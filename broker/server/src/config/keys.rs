@@ -601,6 +601,7 @@ pub(super) fn defaults() -> Config {
         kafka_exact_replicas: false,
         metrics_compact: false,
         auth_metadata_age_ms_max: ConfirmationPolicy::AGE_MS_MAX,
+        build: super::BuildInfo::default(),
         traces_headers: http::HeaderMap::new(),
         origins: LiteMap::new(),
     }

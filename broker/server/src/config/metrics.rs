@@ -12,11 +12,7 @@ impl Config {
     }
 
     pub(crate) fn to_metrics(&self) -> Metrics {
-        if self.metrics_compact {
-            Metrics::compact(self.series_max())
-        } else {
-            Metrics::with_series_max(self.series_max())
-        }
+        Metrics::for_broker(self.series_max(), self.metrics_compact, self.build.commit)
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) struct Assignment {
 
 /// Highwater's broker: one node of an event streaming cluster.
 #[derive(Debug, clap::Parser)]
-#[command(name = "broker", version = crate::env::BUILD)]
+#[command(name = "broker", version)]
 pub struct Invocation {
     /// The subcommand. Without one, the broker runs.
     #[command(subcommand)]
@@ -40,7 +40,7 @@ pub struct Invocation {
 /// The command line of the `broker` program: an [`Invocation`], and the flags that [`Flags`] does
 /// not have.
 #[derive(Debug, clap::Parser)]
-#[command(name = "broker", version = crate::env::BUILD, long_about = None)]
+#[command(name = "broker", version, long_about = None)]
 #[command(about = "Highwater's broker: one node of an event streaming cluster")]
 #[non_exhaustive]
 pub struct CommandLine {

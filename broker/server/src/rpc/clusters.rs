@@ -71,7 +71,7 @@ async fn get_metadata(
     let address_of = |node: &_| context.node_address(node);
     let routing = context.service.cluster().routing_metadata(&caller, topics, &address_of);
     let mut response = context.respond(routing)?;
-    if !crate::env::IS_OPTIMIZED {
+    if !context.service.config.build.is_optimized {
         response.metadata_mut().insert(UNOPTIMIZED_HEADER, 1.into());
     }
     Ok(response)

@@ -131,8 +131,8 @@ async fn cluster_id(State(web): State<Arc<Web>>, _: Caller) -> Json<Value> {
     Json(json!({"scope": {"path": [], "clusters": clusters}}))
 }
 
-async fn server_version(_: Caller) -> Json<Value> {
-    Json(json!({"version": env!("CARGO_PKG_VERSION"), "commitId": crate::env::COMMIT}))
+async fn server_version(State(web): State<Arc<Web>>, _: Caller) -> Json<Value> {
+    Json(json!({"version": env!("CARGO_PKG_VERSION"), "commitId": web.service.config.build.commit}))
 }
 
 #[cfg(test)]

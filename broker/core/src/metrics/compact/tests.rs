@@ -8,10 +8,14 @@ use highwater_wire::v1;
 use super::*;
 use crate::metrics::{
     ClusterFigures, GroupLag, PartitionFigures, QueueFigures, ReplicaFigures, ScrapeFigures,
-    TransactionFigures,
+    TransactionFigures, UNKNOWN_COMMIT,
 };
 
 const NODES: u64 = 200;
+
+fn compact(series_max: u32) -> Metrics {
+    Metrics::for_broker(series_max, true, UNKNOWN_COMMIT)
+}
 
 fn leader(topic: &str, partition: u32) -> ReplicaFigures {
     ReplicaFigures {
@@ -45,7 +49,7 @@ fn assert_has(samples: &[String], expected: &[&str]) {
 
 /// Returns the samples of a node on which everything that can have a series has one.
 fn all_samples(topics: usize, partitions: u32) -> Vec<String> {
-    let metrics = Metrics::compact(COMPACT_SERIES_MAX);
+    let metrics = compact(COMPACT_SERIES_MAX);
     let suffix = |number: usize| if number.is_multiple_of(2) { DEAD_LETTER_SUFFIX } else { "" };
     let names: Vec<String> = (0..topics).map(|it| format!("t{it}{}", suffix(it))).collect();
     metrics.choose_own_series(by_age(&names), by_age(&names));
@@ -119,7 +123,7 @@ fn alerts_and_dashboards_are_tested_with_series_that_compact_metrics_have() {
 
 #[test]
 fn partitions_are_combined_by_topic_and_the_newest_topics_are_summed() {
-    let metrics = Metrics::compact(2);
+    let metrics = compact(2);
     let topics =
         ["old", "new", "newer", "__audit", "a.dead-letter", "b.dead-letter", "c.dead-letter"];
     metrics.choose_own_series(by_age(&topics), std::iter::empty());
@@ -165,7 +169,7 @@ fn partitions_are_combined_by_topic_and_the_newest_topics_are_summed() {
 
 #[test]
 fn queue_is_named_by_its_age_even_if_an_older_one_is_led_elsewhere() {
-    let metrics = Metrics::compact(1);
+    let metrics = compact(1);
     metrics.choose_own_series(std::iter::empty(), by_age(&["old", "new"]));
     metrics.set_queue_figures(vec![QueueFigures { queue: "new".into(), ..Default::default() }]);
     let samples = samples(&metrics, &ScrapeFigures::default());
@@ -183,7 +187,7 @@ fn group_that_is_far_behind_is_named_before_one_with_a_larger_lag() {
     });
     let figures = ScrapeFigures { group_lags: group_lags.into(), ..Default::default() };
     assert_has(
-        &samples(&Metrics::compact(1), &figures),
+        &samples(&compact(1), &figures),
         &[
             r#"group_lag_seconds{group="stuck",topic="t"} 600.0"#,
             r#"group_lag_seconds{group="other",topic="other"} 2.0"#,
@@ -193,7 +197,7 @@ fn group_that_is_far_behind_is_named_before_one_with_a_larger_lag() {
 
 #[test]
 fn requests_beyond_the_limit_are_still_counted() {
-    let metrics = Metrics::compact(1);
+    let metrics = compact(1);
     (0..250).for_each(|it| metrics.request_done(format!("m{it}").leak(), "OK", Some(0.1)));
     metrics.request_done("m0", "OK", None);
     assert_has(

@@ -100,7 +100,7 @@ impl Web {
                         (main)
                     }
                     footer {
-                        span { "Node " (self.service.cluster().node_id()) " of cluster " (self.service.cluster().cluster_id()) ", version " (crate::env::BUILD) }
+                        span { "Node " (self.service.cluster().node_id()) " of cluster " (self.service.cluster().cluster_id()) ", version " (env!("CARGO_PKG_VERSION")) " (" (self.service.config.build.commit) ")" }
                     }
                 }
             }

@@ -12,7 +12,7 @@ fn main() {
     println!("cargo::rerun-if-env-changed=HIGHWATER_COMMIT");
     let commit = match env::var("HIGHWATER_COMMIT") {
         Ok(commit) if !commit.is_empty() => commit,
-        // Otherwise every commit would rebuild the broker and its tests.
+        // Otherwise every commit would rebuild the integration tests.
         _ if env::var_os("CARGO_CFG_DEBUG_ASSERTIONS").is_some() => "dev".to_owned(),
         _ => checked_out_commit().unwrap_or_else(|| "unknown".to_owned()),
     };

@@ -100,7 +100,8 @@ build() {
         return
     fi
     for name in "$@"; do flags+=(--bin "$name"); done
-    [ "$profile" = debug ] || flags+=(--profile "$profile")
+    # With all libraries and the tests' features, a debug build shares everything with `cargo test`.
+    if [ "$profile" = debug ]; then flags+=(--lib --features highwater-dev-features-broker/all); else flags+=(--profile "$profile"); fi
     say "building $* ($profile) ..."
     (cd "$root" && cargo build --workspace --quiet "${flags[@]}") || die "the build failed"
 }

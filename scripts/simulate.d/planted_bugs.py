@@ -153,6 +153,7 @@ def copy_with_bugs(tree: Path) -> None:
 def simulate(tree: Path, bug_name: str, first: int) -> "subprocess.CompletedProcess[str]":
     settings = {
         "CARGO_TARGET_DIR": str(ROOT / "target" / "planted-bugs"),
+        "RUSTFLAGS": "--cfg highwater_minimal",
         "HIGHWATER_SIMULATION_FIRST": str(first),
         "HIGHWATER_SIMULATION_SEEDS": str(SEEDS_PER_RUN),
         SWITCH: bug_name,

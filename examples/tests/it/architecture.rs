@@ -61,6 +61,9 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("examples/shop", &["client"]),
     // The micro-benchmarks measure the codec and the log themselves.
     ("bench", &["client", "platform", "storage"]),
+    // Their dependencies are optional, and only tests enable them.
+    ("dev-features", &[]),
+    ("dev-features/broker", &[]),
     // A separate workspace, because it needs a nightly compiler.
     ("fuzz", &["remote", "schemas", "storage", "wire"]),
 ];

@@ -5,7 +5,14 @@ use std::process::Command;
 use crate::architecture::root;
 
 /// The members of the workspace that are never published.
-const PRIVATE: [&str; 4] = ["bench", "broker/raft/messages", "examples", "examples/shop"];
+const PRIVATE: [&str; 6] = [
+    "bench",
+    "broker/raft/messages",
+    "dev-features",
+    "dev-features/broker",
+    "examples",
+    "examples/shop",
+];
 
 fn manifest(name: &str) -> toml::Table {
     let path = root().join(name).join("Cargo.toml");

@@ -120,9 +120,8 @@ async fn clean_shutdown_of_a_leader_or_of_the_streams_node_costs_no_delivery() {
     assert_eq!((positions(&again), attempts(&again)), (positions(&others), [1].into()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn broken_stream_counts_a_failure_and_its_receipts_are_judged_on_the_next() {
-    let (broker, mut direct) = start_node(&[], &["a", "b"]).await;
+/// Receives `count` events on a new stream, and breaks its connection.
+async fn receive_and_crash(broker: &TestBroker, count: usize) -> Vec<Delivery> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let proxy = async {
@@ -132,12 +131,38 @@ async fn broken_stream_counts_a_failure_and_its_receipts_are_judged_on_the_next(
     };
     let receive = async {
         let mut subscriber = subscribe(&mut stub(&address).await, 0).await;
-        (subscriber.receive(2).await, subscriber)
+        (subscriber.receive(count).await, subscriber)
     };
-    let (held, _broken) = tokio::select! {
+    // The proxy is dropped before the subscriber, which therefore cannot close its stream cleanly.
+    let (held, _subscriber) = tokio::select! {
         received = receive => received,
         ended = proxy => panic!("the connection ended: {ended:?}"),
     };
+    held
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subscription_continues_after_its_subscriber_crashed_twice() {
+    let (broker, mut direct) = start_node(&[("backoff", "0s")], &["a", "b", "c"]).await;
+    for attempt in 1..=2 {
+        assert_eq!(attempts(&receive_and_crash(&broker, 3).await), [attempt].into());
+    }
+    publish(&mut direct, TOPIC, vec![event(None, "d")]).await;
+
+    let mut subscriber = subscribe(&mut direct, 0).await;
+    let mut handled = BTreeSet::new();
+    while handled.len() < 4 {
+        let deliveries = subscriber.receive(1).await;
+        subscriber.settle(&deliveries, Outcome::Acknowledge);
+        handled.extend(positions(&deliveries));
+    }
+    assert_eq!(handled, (0..4).map(|offset| (0, offset)).collect());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broken_stream_counts_a_failure_and_its_receipts_are_judged_on_the_next() {
+    let (broker, mut direct) = start_node(&[], &["a", "b"]).await;
+    let held = receive_and_crash(&broker, 2).await;
 
     let mut subscriber = subscribe(&mut direct, 0).await;
     subscriber.settle(&held[..1], Outcome::Acknowledge);

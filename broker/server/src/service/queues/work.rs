@@ -69,6 +69,8 @@ struct Pull {
     bytes_max: u64,
     expires_at: Duration,
     is_busy_elsewhere: bool,
+    /// Whether the partitions have been asked for its messages, and have responded.
+    is_attempted: bool,
     /// Set while the pull waits for the user's quota, which may outlast `expires_at`.
     prepaying: Option<BoxFuture<'static, Result<PrepaidQuota, BrokerError>>>,
 }
@@ -92,8 +94,6 @@ pub(crate) struct WorkSession {
     next_partition: u32,
     /// The end of the backoff after an empty delivery.
     resume_at: Duration,
-    /// Whether the last attempt found only messages that are not downloaded yet.
-    awaits_download: bool,
     holdings: Holdings,
     settling: FuturesUnordered<BoxFuture<'static, Settled>>,
     pending_receipts: usize,
@@ -144,7 +144,6 @@ impl QueueService {
             is_announced: false,
             next_partition: 0,
             resume_at: Duration::ZERO,
-            awaits_download: false,
             holdings: Holdings::default(),
             settling: FuturesUnordered::new(),
             pending_receipts: 0,
@@ -185,6 +184,7 @@ impl WorkSession {
             bytes_max: bytes_max(pull.bytes_max),
             expires_at: self.service.clock.monotonic() + wait,
             is_busy_elsewhere: pull.is_busy_elsewhere,
+            is_attempted: false,
             prepaying: None,
         });
         if pull.count_max == 0 {
@@ -272,11 +272,11 @@ impl WorkSession {
         }
         let is_busy_elsewhere = self.pull.as_ref().is_some_and(|pull| pull.is_busy_elsewhere);
         let has_messages = !self.ready.borrow_and_update().is_empty()
-            && now >= self.resume_at
             && self.holdings.may_receive(now, is_busy_elsewhere);
+        let is_due = has_messages && now >= self.resume_at;
         match &mut self.pull {
             Some(Pull { prepaying: Some(_), .. }) => {}
-            Some(pull) if has_messages => {
+            Some(pull) if is_due => {
                 let quotas = &self.service.quotas;
                 let has_quota =
                     |payer: &&Principal| quotas.rate(payer, Limit::ConsumeBytes).is_some();
@@ -289,9 +289,11 @@ impl WorkSession {
                     async move { service.quotas.prepay_read(&principal, bytes_max).await };
                 pull.prepaying = Some(prepaying.boxed());
             }
-            Some(_) if self.awaits_download && now < self.resume_at => {}
+            // A backoff only delays a pull. Otherwise a worker whose pulls always arrive during
+            // one would never get a message.
+            Some(pull) if has_messages && !pull.is_attempted => {}
             Some(pull) if now >= pull.expires_at => return Some(Step::ExpirePull),
-            None if has_messages && !self.is_announced => return Some(Step::Announce),
+            None if is_due && !self.is_announced => return Some(Step::Announce),
             _ => {}
         }
         (now >= self.last_event_at + HEARTBEAT_INTERVAL).then_some(Step::Heartbeat)
@@ -326,7 +328,7 @@ impl WorkSession {
     }
 
     async fn acquire(&mut self, prepaid: PrepaidQuota) -> Result<(), BrokerError> {
-        let Some(mut pull) = self.pull.take() else { return Ok(()) };
+        let Some(pull) = self.pull.take() else { return Ok(()) };
         let (service, queue) = (Arc::clone(&self.service), Arc::clone(&self.queue));
         let (memory, bytes_max) =
             service.reserve_delivery(&queue.topic, prepaid.cap(pull.bytes_max));
@@ -337,9 +339,7 @@ impl WorkSession {
         let demand = Demand { count_max: pull.count_max, bytes_max, availability, started_at };
         let worker = self.worker.clone();
         let acquired = service.acquire_here(&queue, &worker, demand, self.next_partition).await;
-        self.awaits_download =
-            acquired.as_ref().is_err_and(|it| it.reason() == "REMOTE_UNAVAILABLE");
-        if self.awaits_download {
+        if acquired.as_ref().is_err_and(|it| it.reason() == "REMOTE_UNAVAILABLE") {
             self.postpone(pull);
             return Ok(());
         }
@@ -356,8 +356,7 @@ impl WorkSession {
             None => {}
         }
         if delivery.messages.is_empty() && !delivery.must_drain {
-            pull.prepaying = None;
-            self.pull = Some(pull);
+            self.pull = Some(Pull { is_attempted: true, prepaying: None, ..pull });
             return Ok(());
         }
         let memory = service.cover_delivery(&queue.topic, memory, &delivery.messages).await?;
@@ -370,7 +369,7 @@ impl WorkSession {
     fn postpone(&mut self, pull: Pull) {
         let now = self.service.clock.monotonic();
         let has_expired = now >= pull.expires_at;
-        self.pull = Some(Pull { prepaying: None, ..pull });
+        self.pull = Some(Pull { is_attempted: false, prepaying: None, ..pull });
         self.resume_at = now + EMPTY_BACKOFF;
         if has_expired {
             self.is_announced = true;

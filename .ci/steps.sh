@@ -246,6 +246,7 @@ can_mount_xfs() {
     (source scripts/lib.sh && need mkfs.xfs xfsprogs) </dev/null &&
         truncate -s 320M "$work/xfs" && mkfs.xfs -q -f "$work/xfs" && can_mount -o loop "$work/xfs"
 }
+can_mount_overlay() { mkdir -p "$work"/{upper,lower} && can_mount -t overlay -o "lowerdir=$work/upper:$work/lower" overlay; }
 has_shm() { [ "$(stat -f -c %T /dev/shm)" = tmpfs ]; }
 # The test takes the source address of the default route.
 has_address() { awk '$2 == "00000000" { found = 1 } END { exit !found }' /proc/net/route; }
@@ -253,6 +254,7 @@ has_address() { awk '$2 == "00000000" { found = 1 } END { exit !found }' /proc/n
 declare -A probes=(
     ['permission to mount a tmpfs']='can_mount -t tmpfs tmpfs'
     ['permission to mount a loop device']=can_mount_loop
+    ['permission to mount overlayfs']=can_mount_overlay
     ['xfsprogs and permission to mount XFS']=can_mount_xfs
     ['a tmpfs at /dev/shm']=has_shm
     ['a non-loopback address']=has_address

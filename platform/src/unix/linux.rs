@@ -23,6 +23,10 @@ use self::syncfs::{Syncfs, SyncfsKind};
 use super::measure::{self, ProcessUsage};
 use super::{FileSystem, PORTABLE_VARIABLE, Platform, Portable, SocketAlias, sys};
 
+/// The file systems on which a mapping is known to prevent a write lease. A stacked one, such as
+/// overlayfs, attaches the mapping to the file underneath, and grants the lease.
+const LEASES_COVER_MAPPINGS: [&str; 6] = ["btrfs", "ext4", "f2fs", "tmpfs", "xfs", "zfs"];
+
 pub(super) fn is_selected() -> bool {
     static IS_SELECTED: OnceLock<bool> = OnceLock::new();
     *IS_SELECTED.get_or_init(|| std::env::var_os(PORTABLE_VARIABLE).is_none_or(|it| it.is_empty()))
@@ -36,9 +40,7 @@ impl Platform for Linux {
     }
 
     fn file_system(&self, dir: &File) -> io::Result<FileSystem> {
-        // The field's width and sign depend on the architecture.
-        let magic = i128::from(rustix::fs::fstatfs(dir)?.f_type) & 0xFFFF_FFFF;
-        let (name, kind, reliable_preallocation) = file_system_type(magic);
+        let (name, kind, reliable_preallocation) = file_system_type(magic_of(dir)?);
         let device = dir.metadata()?.dev();
         let syncfs = kind.and_then(|kind| Syncfs::new(kind, device, dir));
         Ok(FileSystem { name, syncfs: syncfs.map(|it| Box::new(it) as _), reliable_preallocation })
@@ -75,6 +77,10 @@ impl Platform for Linux {
     }
 
     fn run_as_sole_user(&self, file: &File, work: &dyn Fn() -> io::Result<()>) -> io::Result<bool> {
+        let (name, ..) = file_system_type(magic_of(file)?);
+        if !LEASES_COVER_MAPPINGS.contains(&name) {
+            return Portable.run_as_sole_user(file, work);
+        }
         // The kernel grants a write lease only to a file's sole user, and holds back new ones.
         match sys::with_write_lease(file, work) {
             Ok(()) => Ok(true),
@@ -126,6 +132,11 @@ impl Platform for Linux {
             _ => Portable.socket_address(address),
         }
     }
+}
+
+fn magic_of(file: &File) -> io::Result<i128> {
+    // The field's width and sign depend on the architecture.
+    Ok(i128::from(rustix::fs::fstatfs(file)?.f_type) & 0xFFFF_FFFF)
 }
 
 /// Maps a `statfs` magic number to the type's name, its kind of `syncfs`, and whether its

@@ -150,6 +150,8 @@ impl RemovedFile {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
     use crate::mapping::Mapping;
 
@@ -165,10 +167,14 @@ mod tests {
         (RemovedFile { file, len: LEN, removed_at: Duration::ZERO }, other)
     }
 
+    /// Maps a file and closes it, as the log does while a reader still holds a slice.
+    fn map(path: &Path) -> bytes::Bytes {
+        Mapping::new(&File::open(path).unwrap(), 1).unwrap().slice(0, 1)
+    }
+
     #[test]
     fn file_is_truncated_only_after_its_last_mapping_is_gone() {
         let dir = tempfile::tempdir().unwrap();
-        let map = |path: &Path| Mapping::new(&File::open(path).unwrap(), 1).unwrap().slice(0, 1);
         let (mut removed, slice) = removed(dir.path(), map);
         assert_ne!(removed.step(Duration::ZERO), Step::Truncated);
         assert_eq!(removed.step(SHARED_WAIT_MAX), Step::Finished);
@@ -178,8 +184,27 @@ mod tests {
             let is_truncated = removed.step(SHARED_WAIT_MAX) == Step::Truncated;
             is_truncated.then(|| removed.file.metadata().unwrap().len())
         });
-        let expected: &[u64] = if platform().is_portable() { &[] } else { &[STEP_BYTES + 1, 1, 0] };
-        assert_eq!(Vec::from_iter(lengths), expected);
+        let lengths = Vec::from_iter(lengths);
+        let has_leases = platform().run_as_sole_user(&removed.file, &|| Ok(())).is_ok();
+        let expected: &[u64] = if has_leases { &[STEP_BYTES + 1, 1, 0] } else { &[] };
+        assert_eq!(lengths, expected);
+    }
+
+    #[test]
+    #[ignore = "needs permission to mount overlayfs"]
+    fn mapped_file_on_overlayfs_keeps_its_contents() {
+        let dir = tempfile::tempdir().unwrap();
+        let run = |script: &str| {
+            let status = Command::new("sh").args(["-ec", script]).current_dir(&dir).status();
+            assert!(status.unwrap().success(), "{script}");
+        };
+        // The tmpfs, because the temporary directory may itself be on overlayfs.
+        run("mkdir layers merged; mount -t tmpfs tmpfs layers; cd layers; mkdir lower upper work
+             mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work ../merged");
+        let (mut removed, _slice) = removed(&dir.path().join("merged"), map);
+        run("umount --lazy merged layers");
+        assert_eq!(removed.step(SHARED_WAIT_MAX), Step::Finished);
+        assert_eq!(removed.file.metadata().unwrap().len(), LEN);
     }
 
     #[test]

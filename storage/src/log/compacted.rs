@@ -99,20 +99,25 @@ impl Compacted {
         log_dir: &Path,
         open: OpenSealed,
     ) -> Result<Self, StorageError> {
+        let compacted = Self::load(disk, log_dir, open)?;
+        compacted.remove_unlisted_files()?;
+        Ok(compacted)
+    }
+
+    /// Like [`Self::open`], but removes nothing. If the manifest was lost, the files that it listed
+    /// may be the only copy of their records, and only the caller can tell that from a first
+    /// compaction that a crash interrupted.
+    #[doc(hidden)]
+    pub fn load(
+        disk: Arc<dyn Disk>,
+        log_dir: &Path,
+        open: OpenSealed,
+    ) -> Result<Self, StorageError> {
         let dir = log_dir.join(DIR_NAME);
         let manifest = CompactedManifest::load(&*disk, &dir)?;
-        let is_listed = |file: u64| {
-            manifest.as_ref().is_some_and(|m| m.segments.iter().any(|segment| segment.file == file))
-        };
-        let mut next_file = 1;
-        for name in disk.list(&dir).io_context("list", &dir)? {
-            let file = parse_file_name(&name);
-            next_file = next_file.max(file.map_or(0, |file| file.saturating_add(1)));
-            if name != manifest::FILE_NAME && !file.is_some_and(is_listed) {
-                let path = dir.join(&name);
-                disk.remove_file(&path).io_context("remove", &path)?;
-            }
-        }
+        let names = disk.list(&dir).io_context("list", &dir)?;
+        let last_file = names.iter().filter_map(|name| parse_file_name(name)).max();
+        let next_file = last_file.unwrap_or(0).saturating_add(1);
         let infos = manifest.as_ref().map_or(&[][..], |manifest| &manifest.segments);
         let segments = infos
             .iter()
@@ -134,6 +139,21 @@ impl Compacted {
             shared.sync_dirs()?;
         }
         Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// Removes the files that the manifest does not list. Call it before staging a replacement.
+    #[doc(hidden)]
+    pub fn remove_unlisted_files(&self) -> Result<(), StorageError> {
+        let Shared { disk, dir, .. } = &*self.shared;
+        let state = self.shared.state();
+        let is_listed = |file: u64| state.infos().iter().any(|segment| segment.file == file);
+        for name in disk.list(dir).io_context("list", dir)? {
+            if name != manifest::FILE_NAME && !parse_file_name(&name).is_some_and(is_listed) {
+                let path = dir.join(&name);
+                disk.remove_file(&path).io_context("remove", &path)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns a reader, which can also stage replacements.

@@ -521,13 +521,20 @@ impl Core {
 
     fn check_snapshot(&self, message: &Message) -> Result<(), String> {
         let checkpoint = decode_snapshot(message.get_snapshot())?;
-        let Some(manifest) = checkpoint.compacted.as_ref().map(convert::manifest_from_wire) else {
-            return Ok(());
-        };
         let end = LogStart {
             first_index: checkpoint.index + 1,
             prev_term: checkpoint.term,
             next_offset: checkpoint.next_offset,
+        };
+        let Some(manifest) = checkpoint.compacted.as_ref().map(convert::manifest_from_wire) else {
+            // An older release keeps leading without its manifest. Its snapshot would delete this
+            // replica's compacted records.
+            let missing =
+                remote::offsets_before_log(checkpoint.log_start_offset, checkpoint.remote, end);
+            return match missing {
+                Some(offsets) => Err(format!("the snapshot lacks the offsets {offsets:?}")),
+                None => Ok(()),
+            };
         };
         if !manifest.is_sound() || manifest.end != end {
             return Err("the snapshot's compacted segments do not end at its index".into());

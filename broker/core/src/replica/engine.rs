@@ -552,7 +552,7 @@ impl Engine {
         let floor = durable_floor(&self.journal_record(group)?, &state);
         let disk = &self.inner.config.disk;
         // Replicas compact independently, so compacted files cannot be repaired from a peer.
-        Compacted::open(Arc::clone(disk), &dir, self.inner.open_sealed.clone())?.verify()?;
+        Compacted::load(Arc::clone(disk), &dir, self.inner.open_sealed.clone())?.verify()?;
         Ok(Repair::begin(Arc::clone(disk), &dir, log_options(), floor)?)
     }
 

@@ -117,6 +117,28 @@ async fn follower_that_missed_a_compaction_gets_the_same_live_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replica_that_lost_its_manifest_is_rebuilt_from_the_others() {
+    let mut nodes = start().await;
+    let group = nodes.groups(TOPIC)[0];
+    let damaged = (nodes.leader(group).await + 1) % 3;
+    let mut live = Live::new();
+    publish(&nodes, &mut live, 0..5).await;
+    publish_keys(&nodes, &mut live, 1, 5..60).await;
+    until("compaction", || async { first_index(&nodes, damaged, group) > 30 }).await;
+    let old = nodes.replica(damaged, group).replica_id();
+    nodes.stop(damaged).await;
+    std::fs::remove_file(nodes.group_dir(damaged, group).join("compacted/manifest")).unwrap();
+    nodes.run(damaged).await;
+
+    until("a new replica catching up", || async {
+        let replica = nodes.broker(damaged).node().replica(group);
+        replica.is_some_and(|new| new.replica_id() > old && new.high_watermark() == 60)
+    })
+    .await;
+    assert_live_records(&nodes, damaged, &live, 60).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn interrupted_segment_transfer_restarts_and_leaves_no_partial_log() {
     let mut nodes = start().await;
     let group = nodes.groups(TOPIC)[0];

@@ -13,7 +13,7 @@ use highwater_wire::internal::ReplicaCheckpoint;
 use prost::Message as _;
 use raft::eraftpb::{ConfState, Message, MessageType, Snapshot};
 
-use super::{Core, CoreConfig, Effects, NewCore};
+use super::{Core, CoreConfig, Effects, NewCore, OpenError};
 use crate::replica::Visibility;
 use crate::replica::convert;
 
@@ -180,4 +180,48 @@ fn snapshot_of_a_leader_that_never_compacted_empties_the_compacted_part() {
         sim.crash();
         core = Core::open(config(&disk), None).unwrap().expect("the replica exists");
     }
+}
+
+#[test]
+fn replica_without_its_manifest_is_corrupt_and_keeps_its_segments() {
+    let (disk, mut core) = replica(&SimDisk::new(1));
+    let (message, staged) = snapshot(&core);
+    core.step_snapshot(message, staged, &mut Effects::default()).unwrap();
+    drop(core);
+    let dir = Path::new(DIR).join("compacted");
+    let (manifest, saved) = (dir.join("manifest"), Path::new("data/manifest"));
+    disk.rename(&manifest, saved).unwrap();
+
+    let Err(OpenError::Storage(error)) = Core::open(config(&disk), None) else {
+        panic!("the replica opened without its compacted records");
+    };
+    assert!(error.is_corrupt() && error.to_string().contains("offsets 0 to 499"), "{error}");
+    disk.rename(saved, &manifest).unwrap();
+    assert!(is_installed(&mut Core::open(config(&disk), None).unwrap().unwrap()));
+}
+
+#[test]
+fn segments_of_an_interrupted_first_compaction_are_removed() {
+    let (disk, core) = replica(&SimDisk::new(1));
+    drop(core);
+    let dir = Path::new(DIR).join("compacted");
+    disk.create_dir_all(&dir).unwrap();
+    disk.create(&dir.join("00000000000000000001.log"), 0).unwrap();
+    assert!(!is_installed(&mut Core::open(config(&disk), None).unwrap().unwrap()));
+    assert_eq!(disk.list(&dir).unwrap(), [""; 0]);
+}
+
+#[test]
+fn snapshot_of_a_leader_that_has_lost_its_manifest_is_rejected() {
+    let (_, mut core) = replica(&SimDisk::new(1));
+    let (mut message, staged) = snapshot(&core);
+    core.step_snapshot(message.clone(), staged, &mut Effects::default()).unwrap();
+    let checkpoint = super::decode_snapshot(message.get_snapshot()).unwrap();
+    let checkpoint =
+        ReplicaCheckpoint { index: 200, next_offset: 900, compacted: None, ..checkpoint };
+    message.mut_snapshot().data = checkpoint.encode_to_vec().into();
+    message.mut_snapshot().mut_metadata().index = 200;
+    let rejected = core.step(message, false, &mut Effects::default());
+    assert!(rejected.unwrap_err().contains("lacks the offsets 0..900"));
+    assert!(is_installed(&mut core));
 }

@@ -22,7 +22,7 @@ use rand::rngs::SmallRng;
 use super::members::{copy_members_from_checkpoint, copy_members_to_checkpoint};
 use super::quiesce::Quiescence;
 use super::reads::Reads;
-use super::remote::{copy_start_from_checkpoint, copy_start_to_checkpoint};
+use super::remote::{copy_start_from_checkpoint, copy_start_to_checkpoint, offsets_before_log};
 use super::state::PartitionState;
 use super::transactions::EndingTransactions;
 use super::{
@@ -209,13 +209,28 @@ impl Core {
         };
         tracing::debug!(group = state.group_id, ?report, "log recovered");
         log.set_write_behind(config.machine.is_none());
-        let compacted = Compacted::open(Arc::clone(&config.disk), &config.dir, open_sealed)?;
+        let compacted = Compacted::load(Arc::clone(&config.disk), &config.dir, open_sealed)?;
         align_with_compacted(&mut log, &compacted, &files)?;
         if state.highest_replica_id == 0 {
             // The file predates membership changes.
             state.highest_replica_id = state.nodes.keys().copied().max().unwrap_or(0);
         }
         let start = start_checkpoint(&files, &log, &mut state)?;
+        if compacted.end().is_none()
+            && let Some(missing) =
+                offsets_before_log(state.log_start_offset, state.remote, log.start())
+        {
+            return Err(OpenError::Storage(StorageError::Corrupt {
+                path: config.dir,
+                index: log.first_index() - 1,
+                detail: format!(
+                    "offsets {} to {} are retained, but are not in the log, and compacted/manifest is missing",
+                    missing.start,
+                    missing.end - 1
+                ),
+            }));
+        }
+        compacted.remove_unlisted_files()?;
         let mut commit = floor.committed.max(log.first_index() - 1);
         let (derived, applied) = if let Some(machine) = &mut config.machine {
             machine.restore(start.index, &start.state_machine).map_err(OpenError::Snapshot)?;

@@ -7,9 +7,11 @@
 //! an older one would not cover the records that the receiver never gets. The receiver ignores the
 //! entries that led to that pointer, since they name older predecessors.
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use highwater_storage::Log;
-use highwater_wire::internal::{RemoteEntry, ReplicaCheckpoint, ReplicaState};
+use highwater_storage::{Log, LogStart};
+use highwater_wire::internal::{RemoteEntry, RemotePointerImage, ReplicaCheckpoint, ReplicaState};
 use prost::Message as _;
 use raft::eraftpb::Entry;
 
@@ -26,8 +28,7 @@ impl Core {
     /// Returns the offset below which records are deleted or need not be local. After a snapshot,
     /// it may lie beyond the end of the log.
     pub(super) fn local_start_offset(&self) -> u64 {
-        let evicted_to = self.state.remote.map_or(0, |pointer| pointer.local_start_offset);
-        evicted_to.max(self.state.log_start_offset)
+        local_start_offset(self.state.log_start_offset, self.state.remote)
     }
 
     /// Returns the entry for a change, or `None` if its predecessor is not current.
@@ -79,6 +80,21 @@ impl Core {
         }
         self.waiters.respond_applied(entry.index, CoreResponse::RemoteChanged(is_current), effects);
     }
+}
+
+fn local_start_offset(log_start_offset: u64, pointer: Option<RemotePointerImage>) -> u64 {
+    pointer.map_or(0, |pointer| pointer.local_start_offset).max(log_start_offset)
+}
+
+/// Returns the offsets before `start` that were neither deleted nor evicted to the object store. A
+/// replica that has any must have a compacted part.
+pub(super) fn offsets_before_log(
+    log_start_offset: u64,
+    pointer: Option<RemotePointerImage>,
+    start: LogStart,
+) -> Option<Range<u64>> {
+    let offsets = local_start_offset(log_start_offset, pointer)..start.next_offset;
+    (!offsets.is_empty()).then_some(offsets)
 }
 
 /// Copies the log start offset and the pointer into a checkpoint, for use as a snapshot.

@@ -87,6 +87,36 @@ async fn partition_continues_from_the_store_and_never_assumes_that_it_is_empty()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn dead_node_with_only_replicas_is_removed_once_they_are_recovered() {
+    let store = MemoryStore::new();
+    let mut nodes = Nodes::start(with_store(&store)).await;
+    let admin = connect(&nodes).await.admin();
+    create_on_node_3(&nodes, "orders", true).await;
+    create_on_node_3(&nodes, "logs", false).await;
+    publish_each(&nodes, ["a", "b"].map(String::from)).await;
+    until_only_remote(&nodes, 2).await;
+    nodes.stop(2).await;
+    until("the removal starting", async || admin.remove_node(3).await.is_ok()).await;
+
+    for lost in [ORDERS, Lost::Partition("logs", 0)] {
+        until("the recovery from a new, empty replica", async || {
+            let copy =
+                admin.copies(lost).await.ok().and_then(|found| found.copies.first().cloned());
+            let Some(copy) = copy else { return false };
+            admin.recover(lost, copy.node).await.is_ok()
+        })
+        .await;
+    }
+    until("the node leaving", async || {
+        admin.cluster_info().await.is_ok_and(|cluster| cluster.nodes.len() == 2)
+    })
+    .await;
+    let leader = nodes.leader(nodes.groups("orders")[0]).await;
+    assert_eq!(values(&nodes.fetch_all(leader, "orders").await), ["a", "b"]);
+    nodes.leader(nodes.groups("logs")[0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn dead_letters_at_reused_offsets_are_waiting() {
     let mut nodes = Nodes::start(stable_leaders).await;
     let client = connect(&nodes).await;

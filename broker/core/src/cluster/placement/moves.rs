@@ -206,15 +206,18 @@ impl ClusterState {
             return plan.moves.push(Move::back(self, view));
         }
         let is_size_known = !self.loads.is_unknown(view.group);
+        let has_live_replica = view.replica_nodes().any(|node| self.is_up(node));
+        let awaits_size = has_live_replica && !is_size_known;
         let mut replace = |layout: &mut Layout, node, reason| {
-            // Without a live replica its size is unknown, so no node is known to have room.
             let can_start = match reason {
                 MoveReason::Replacement => self.has_live_majority(view),
-                _ => view.replicas.iter().any(|(_, on)| self.is_up(*on)),
+                // Even without a copy to read, because a recovery needs the new, empty replica.
+                MoveReason::Removal => true,
+                _ => has_live_replica,
             };
             let has_moved =
-                can_start && is_size_known && layout.replace(index, node, room_for(reason), reason);
-            let awaits_report = can_start && (!is_size_known || self.unmeasured().next().is_some());
+                can_start && !awaits_size && layout.replace(index, node, room_for(reason), reason);
+            let awaits_report = can_start && (awaits_size || self.unmeasured().next().is_some());
             if !has_moved && !awaits_report {
                 let stuck = if can_start { Stuck::NoRoom } else { Stuck::NoMajority };
                 *plan.stuck.entry((node, stuck)).or_default() += 1;

@@ -114,13 +114,14 @@ fn partition_grows_only_onto_live_nodes_and_only_with_a_majority() {
 }
 
 #[test]
-fn removal_waits_for_a_destination_and_for_a_replica_that_knows_its_size() {
+fn removal_waits_for_a_destination_but_not_for_a_dead_only_replica() {
     let mut state = cluster("---", &[&[1, 2, 3], &[3]]);
-    remove(&mut state, 3);
+    Arc::make_mut(&mut state.loads).is_complete = true;
     lose(&mut state, 3);
-    assert!(repair(&mut state).is_empty());
-    state.nodes[2].down_for = None;
-    assert_eq!(repair(&mut state).len(), 1);
+    assert!(repair(&mut state).is_empty(), "only an operator gives up on the last replica");
+    remove(&mut state, 3);
+    let targets = repair(&mut state);
+    assert!(targets == [[1]] || targets == [[2]], "{targets:?}");
 }
 
 #[test]

@@ -11,9 +11,8 @@ source "$root/scripts/chaos.d/combined-mirrors.sh"
 
 # How long anything may take that has to happen eventually.
 deadline_s=${CHAOS_DEADLINE_S:-180}
-# The step `upgrade` starts from the first release with an even seed, and from the second with an
-# odd one. Only the second has tiered storage.
-upgrade_releases=(889f87c 3b6e29c)
+# The seed selects the release from which the step `upgrade` starts. The first has no tiered storage.
+upgrade_releases=(889f87c 3b6e29c 3631b1f)
 workload_pid='' plan=() mounted=()
 
 # Whether the run can include the step $1.
@@ -50,7 +49,7 @@ install_combined() {
     if is_planned no_permission; then need setpriv util-linux; fi
     if is_planned upgrade; then
         previous_release=${upgrade_releases[seed % ${#upgrade_releases[@]}]}
-        previous_bin=$("$root/scripts/releases")/$previous_release
+        previous_bin=$("$root/scripts/releases" "$previous_release")/$previous_release
     fi
 }
 

@@ -48,12 +48,15 @@ read_feature_level() {
     level=$(sed -n 's/.*"feature_level": *\([0-9]*\).*/\1/p' <<<"$output")
 }
 
-is_level_above() { read_feature_level && [ "$level" -gt "$1" ]; }
+has_level() { read_feature_level && [ "$level" = "$1" ]; }
 
 upgrade() {
-    local level old_level
+    local level old_level new_level balancing=off
+    new_level=$(sed -n 's/^pub const FEATURE_LEVEL: u32 = \([0-9]*\);/\1/p' "$root/broker/core/src/cluster/membership/bootstrap.rs")
     read_feature_level
     old_level=$level
+    # A cluster balances itself from the start if it is created at level 8 or later.
+    [ "$old_level" -lt 8 ] || balancing=on
     say "  upgrade from $previous_release"
     roll_to "$bin"
     read_feature_level
@@ -63,9 +66,9 @@ upgrade() {
     say "  second upgrade, and cluster finalize"
     roll_to "$bin"
     admin cluster finalize
-    eventually "'cluster finalize' raises the feature level" is_level_above "$old_level"
+    eventually "'cluster finalize' sets feature level $new_level" has_level "$new_level"
     eventually 'balancing is reported' try_admin cluster balance -o json
-    [[ $output =~ \"mode\":\ *\"off\" ]] || die "the upgrade has turned balancing on: $output"
+    [[ $output =~ \"mode\":\ *\"$balancing\" ]] || die "the upgrade has changed the balancing mode: $output"
     admin cluster balance on
 }
 

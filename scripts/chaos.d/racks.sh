@@ -15,7 +15,7 @@ nodes_in() {
     for node in "${nodes[@]}"; do [ "$(rack_of "$node")" != "$1" ] || echo "$node"; done
 }
 
-# Shortens the waits of the broker in folder $1. The releases reject these keys.
+# Shortens the waits of the broker in folder $1. Releases before 0.5.0 reject these keys.
 configure_balancing() {
     unset HIGHWATER__CLUSTER__{REPLACE_AFTER,BALANCE_CHECK}_MS
     [ -n "$has_racks" ] && [ "$1" != "${previous_bin:-}" ] || return 0

@@ -1,4 +1,4 @@
-"""Starts a broker on stored data, and prints what clients can read from it as JSON.
+"""Starts brokers on stored data, and prints what clients can read from it as JSON.
 
 Usage: read.py BINARY_DIRECTORY UNPACKED_ARCHIVE FIRST_PORT
 
@@ -17,17 +17,19 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 NOT_ALLOWED = 4
 # The longest retention allowed. With the default, the stored offsets would expire after a week.
 OFFSETS_RETENTION_MS = 3_153_600_000_000
 # Brokers run on a fixed date, because stored schedules become due and dead letters expire.
 DATE = "2026-12-31"
+# For data that was stored after that date.
+LATER_DATES = {"3631b1f": "2027-01-02"}
 # The prefixes of the --listen flags, in the order of their ports.
 LISTENERS = ("", "internal-", "http-", "kafka-", "web-", "schema-")
-# The first port of a second node, which lib.sh has found to be free.
-UNUSED_PORT_OFFSET = 10
+# The distance between the nodes' first ports. lib.sh has found those of three nodes to be free.
+PORTS_PER_NODE = 10
 START_TIMEOUT_S = 120
 # `consume --follow` would wait forever for a lost event.
 COMMAND_TIMEOUT_S = 180
@@ -80,27 +82,41 @@ def is_ready(port: int) -> bool:
         return False
 
 
-@contextmanager
-def running_broker(binaries: Path, data: Path, port: int, *settings: str) -> Iterator[None]:
-    """Starts a broker, waits until it is ready, and kills it on exit."""
-    settings += (f"groups.offsets_retention_ms={OFFSETS_RETENTION_MS}",)
-    command = [str(binaries / "broker"), f"--data-dir={data}", *(f"--set={it}" for it in settings)]
+def start_broker(
+    binaries: Path, data: Path, port: int, flags: list[str]
+) -> subprocess.Popen[bytes]:
+    command = [str(binaries / "broker"), f"--data-dir={data}", *flags]
+    command.append(f"--set=groups.offsets_retention_ms={OFFSETS_RETENTION_MS}")
     # Earlier releases have fewer listeners.
     supported = subprocess.check_output([command[0], "--help"], text=True)
-    flags = [f"--{it}listen" for it in LISTENERS]
-    command += [f"{it}=127.0.0.1:{port + n}" for n, it in enumerate(flags) if it in supported]
+    listeners = [f"--{it}listen" for it in LISTENERS]
+    command += [f"{it}=127.0.0.1:{port + n}" for n, it in enumerate(listeners) if it in supported]
     with data.with_name("broker.log").open("a") as log:
-        broker = subprocess.Popen(command, stdout=log, stderr=log)
+        return subprocess.Popen(command, stdout=log, stderr=log)
+
+
+@contextmanager
+def running_cluster(binaries: Path, nodes: list[Path], port: int, *settings: str) -> Iterator[None]:
+    """Starts a broker on each directory, waits until all are ready, and kills them on exit."""
+    ports = [port + index * PORTS_PER_NODE for index in range(len(nodes))]
+    seeds = ",".join(f"127.0.0.1:{it + LISTENERS.index('internal-')}" for it in ports)
+    brokers: list[subprocess.Popen[bytes]] = []
     try:
+        for node, (data, first_port) in enumerate(zip(nodes, ports, strict=True), start=1):
+            flags = [f"--set={it}" for it in settings]
+            if len(nodes) > 1:
+                flags += [f"--node-id={node}", f"--rack=rack-{node}", f"--seeds={seeds}"]
+            brokers.append(start_broker(binaries, data, first_port, flags))
         deadline = time.monotonic() + START_TIMEOUT_S
-        while not is_ready(port):
-            if broker.poll() is not None or time.monotonic() > deadline:
-                sys.exit(f"the broker did not become ready: see {log.name}")
+        while not all(map(is_ready, ports)):
+            if any(it.poll() is not None for it in brokers) or time.monotonic() > deadline:
+                sys.exit(f"a broker did not become ready: see {nodes[0].with_name('broker.log')}")
             time.sleep(0.05)
         yield
     finally:
-        broker.kill()
-        broker.wait()
+        for broker in brokers:
+            broker.kill()
+            broker.wait()
 
 
 def sha256(text: str) -> str:
@@ -259,27 +275,31 @@ def read_work(cli: Cli) -> dict[str, Any]:
     }
 
 
-def read_3b6e29c(binaries: Path, stored: Path, port: int) -> Contents:
-    """Reads the data directory, then restores the bucket's backup and tiers to a new cluster."""
-    cli = Cli(binaries, port)
-    store = (
+def store_settings() -> tuple[str, ...]:
+    return (
         f"remote.endpoint={os.environ['AWS_ENDPOINT_URL']}",
         f"remote.access_key_id={os.environ['AWS_ACCESS_KEY_ID']}",
         f"remote.secret_access_key={os.environ['AWS_SECRET_ACCESS_KEY']}",
     )
+
+
+def read_3b6e29c(binaries: Path, stored: Path, port: int) -> Contents:
+    """Reads the data directory, then restores the bucket's backup and tiers to a new cluster."""
+    cli = Cli(binaries, port)
+    store = store_settings()
     # Nothing listens at the mirror's source, so this cluster does not become healthy.
-    source = f"mirrors.sources.old.servers=127.0.0.1:{port + UNUSED_PORT_OFFSET}"
+    source = f"mirrors.sources.old.servers=127.0.0.1:{port + PORTS_PER_NODE}"
     settings = (*store, "remote.url=s3://events/tiers", source)
-    with running_broker(binaries, stored / "data", port, *settings):
+    with running_cluster(binaries, [stored / "data"], port, *settings):
         found = {"topics": read_topics(cli), "groups": read_groups(cli)}
     # The second start reads what the first one wrote while it recovered.
-    with running_broker(binaries, stored / "data", port, *settings):
+    with running_cluster(binaries, [stored / "data"], port, *settings):
         small = cli.run("consume", "small", "-f", "%p %o %k %v\n").splitlines(keepends=True)
         hashes = [short_hash("data small", b"".join(sorted(small)))]
         hashes += hashes_of_3b6e29c(cli, "data")
         found |= read_work(cli) | {"mirrors": read_mirrors(cli)}
         found["publishing"] = {topic: cli.publish(topic) for topic in ("following", "promoted")}
-    with running_broker(binaries, stored / "restored", port, *store, "remote.url=s3://events/new"):
+    with running_cluster(binaries, [stored / "restored"], port, *store, "remote.url=s3://events/new"):
         cli.run("cluster", "health", "--wait")
         cli.run("backup", "restore", "s3://events/backup")
         topics = {name: pick(it, "config", "partitions") for name, it in read_topics(cli).items()}
@@ -291,6 +311,53 @@ def read_3b6e29c(binaries: Path, stored: Path, port: int) -> Contents:
     return found, hashes
 
 
+def hashes_of_3631b1f(cli: Cli, source: str) -> Iterator[str]:
+    for topic in ("archive", "jobs", "failed", "once"):
+        yield short_hash(f"{source} {topic}", cli.run("consume", topic, "-f", "%o %k %v\n"))
+    planes = sorted(f"{it['key']} {it['value']}\n" for it in latest_by_key(cli.consume("planes")))
+    yield short_hash(f"{source} newest planes", "".join(planes).encode())
+
+
+def read_refunds(cli: Cli) -> list[int]:
+    """Returns the waiting jobs of a queue that has kept some from its earlier filter."""
+    return [int(job) for job in drain_queue(cli, "refunds", 16).split()]
+
+
+def repeat_publish(port: int) -> Any:
+    """Repeats a request whose idempotency key is stored, and returns the response."""
+    url = f"http://127.0.0.1:{port + LISTENERS.index('web-')}/v1/topics/once/events"
+    headers = {"idempotency-key": "first", "content-type": "application/json"}
+    with urlopen(Request(url, b'{"n": 1}', headers)) as response:
+        return pick(json.load(response), "partition", "offset")
+
+
+def read_3631b1f(binaries: Path, stored: Path, port: int) -> Contents:
+    """Reads a cluster of three nodes, then restores its backup to a new one."""
+    cli = Cli(binaries, port)
+    nodes = [stored / f"n{node}" for node in (1, 2, 3)]
+    settings = (*store_settings(), "remote.url=s3://events/tiers")
+    with running_cluster(binaries, nodes, port, *settings):
+        cli.run("cluster", "health", "--wait")
+        found: dict[str, Any] = {"topics": read_topics(cli)}
+    # The second start reads what the first one wrote while it recovered.
+    with running_cluster(binaries, nodes, port, *settings):
+        cli.run("cluster", "health", "--wait")
+        found["repeated publish"] = repeat_publish(port)
+        found["rules"] = cli.json("acl", "list")
+        found["balancing"] = cli.json("cluster", "balance")["mode"]
+        small = cli.run("consume", "small", "-f", "%p %o %k %v\n").splitlines(keepends=True)
+        hashes = [short_hash("data small", b"".join(sorted(small)))]
+        hashes += hashes_of_3631b1f(cli, "data")
+        found["refunds"] = read_refunds(cli)
+    nodes = [stored / f"restored-{node}" for node in (1, 2, 3)]
+    with running_cluster(binaries, nodes, port, *store_settings(), "remote.url=s3://events/new"):
+        cli.run("cluster", "health", "--wait")
+        cli.run("backup", "restore", str(stored / "backup"))
+        hashes += hashes_of_3631b1f(cli, "backup")
+        found["backup"] = {"refunds": read_refunds(cli)}
+    return found, hashes
+
+
 # Each release's `expected` hashes its records in another form.
 HASHES = {"6109f82": hashes_of_6109f82, "6229031": hashes_of_6229031, "889f87c": hashes_of_889f87c}
 
@@ -298,7 +365,7 @@ HASHES = {"6109f82": hashes_of_6109f82, "6229031": hashes_of_6229031, "889f87c":
 def read_without_bucket(binaries: Path, stored: Path, port: int) -> Contents:
     has_users = (stored / "key").exists()
     cli = Cli(binaries, port, *([f"--api-key-file={stored / 'key'}"] if has_users else []))
-    with running_broker(binaries, stored / "data", port):
+    with running_cluster(binaries, [stored / "data"], port):
         cli.run("cluster", "health", "--wait")
         found = {"topics": read_topics(cli), "groups": read_groups(cli)}
         if has_users:
@@ -312,9 +379,9 @@ def read_without_bucket(binaries: Path, stored: Path, port: int) -> Contents:
         return found, list(HASHES[stored.name](cli))
 
 
-def set_date_of_subprocesses() -> None:
+def set_date_of_subprocesses(date: str) -> None:
     """Leaves this process on the real clock, because time.sleep fails under libfaketime."""
-    printenv = ["faketime", "-m", DATE, "printenv", "LD_PRELOAD", "FAKETIME"]
+    printenv = ["faketime", "-m", date, "printenv", "LD_PRELOAD", "FAKETIME"]
     library, offset = subprocess.check_output(printenv, text=True).splitlines()
     os.environ.update(LD_PRELOAD=library, FAKETIME=offset, FAKETIME_DONT_FAKE_MONOTONIC="1")
 
@@ -323,8 +390,8 @@ def main() -> None:
     binaries, stored, port = Path(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3])
     for name in [name for name in os.environ if name.startswith("HIGHWATER_")]:
         del os.environ[name]
-    set_date_of_subprocesses()
-    read = read_3b6e29c if stored.name == "3b6e29c" else read_without_bucket
+    set_date_of_subprocesses(LATER_DATES.get(stored.name, DATE))
+    read = {"3b6e29c": read_3b6e29c, "3631b1f": read_3631b1f}.get(stored.name, read_without_bucket)
     found, hashes = read(binaries, stored, port)
     (stored / "hashes").write_text("".join(f"{line}\n" for line in hashes))
     print(json.dumps(found, indent=1, sort_keys=True))

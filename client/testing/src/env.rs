@@ -16,6 +16,8 @@ use tokio::time::Instant;
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval between two checks of a condition.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The interval during a long wait. A check may be as costly as a scrape of all metrics.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// Awaits `future` with a timeout. `what` describes it in the panic message.
 ///
@@ -35,9 +37,12 @@ pub async fn soon<F: Future>(what: impl Display, future: F) -> F::Output {
 ///
 /// If it is not true within a minute.
 pub async fn until<F: Future<Output = bool>>(what: impl Display, mut condition: impl FnMut() -> F) {
+    let started = now();
     soon(what, async {
         while !condition().await {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            // Backing off makes a wait at most a twentieth longer.
+            let interval = ((now() - started) / 20).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX);
+            tokio::time::sleep(interval).await;
         }
     })
     .await;

@@ -2,7 +2,7 @@
 //!
 //! Each rule has a test with an example that violates it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 
 use crate::architecture::{File, assert_no_problems, files, root};
@@ -140,10 +140,10 @@ fn missing_tests(page: &File, sources: &[File]) -> Vec<String> {
         name.matches('_').count() >= 3 && name.chars().all(is_part)
     };
     let names = page.text.split('`').skip(1).step_by(2).filter(is_test);
-    let missing = names.filter(|name| {
-        let function = format!("fn {name}(");
-        !sources.iter().any(|file| file.text.contains(&function))
-    });
+    let definitions = sources.iter().flat_map(|file| file.text.split("fn ").skip(1));
+    let functions: HashSet<&str> =
+        definitions.filter_map(|rest| Some(rest.split_once('(')?.0)).collect();
+    let missing = names.filter(|name| !functions.contains(name));
     missing.map(|name| format!("{}: there is no test {name}", page.path)).collect()
 }
 

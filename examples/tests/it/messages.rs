@@ -12,10 +12,13 @@ const SEARCHES: [&str; 7] =
 const EXEMPT: [&str; 1] = ["broker/core/src/access/secrets.rs"];
 
 fn searches_a_message(line: &str) -> bool {
-    MESSAGES.iter().any(|name| {
-        let mut searches = SEARCHES.iter().map(|search| format!("{name}.{search}(\""));
-        searches.any(|search| line.contains(&search))
-            || ["==", "!="].iter().any(|operator| line.contains(&format!("{name} {operator} \"")))
+    let is_message = |value: &str| MESSAGES.iter().any(|name| value.ends_with(name));
+    line.match_indices('"').any(|(quote, _)| {
+        let before = &line[..quote];
+        let compared = before.strip_suffix(" == ").or_else(|| before.strip_suffix(" != "));
+        let call = before.strip_suffix('(').and_then(|call| call.rsplit_once('.'));
+        let searched = call.filter(|(_, method)| SEARCHES.contains(method)).map(|(value, _)| value);
+        compared.or(searched).is_some_and(is_message)
     })
 }
 

@@ -16,31 +16,36 @@ fi
 
 quick_tier=(fmt lists scripts clippy lints unit)
 default_tier=(
-    tools fmt lists build test slow portable machine upgrade
-    samples libraries objectstorage storeddata
-    flights powerloss chaos combined kafka
-    console http packages archive compose composeflights
+    tools fmt lists build rebuilds test slow portable machine upgrade
+    samples libraries objectstorage storeddata packages archive compose console http
+    flights powerloss chaos combined kafka composeflights
     scripts typescript deny advisories patch clippy doc cross instructions
 )
+# What other steps of the full tier need, so every part of it begins with these.
+prerequisites=(tools build release)
 full_tier=(
-    "${default_tier[@]}"
-    kafkacopy kafkadiff schemasuites stores kafkasuites shop httpclients quotas ecosystem avro
+    "${prerequisites[@]}" fmt lists "${default_tier[@]:4}"
+    backups copies switches
+    kafkacopy kafkadiff schemasuites stores kafkasuites shop httpclients quotas
+    ecosystem exactlyonce migrations avro
     generated fuzzbuild cargoinstall crates asan tutorialbuild tutorial
 )
 
 # Brokers under test mostly wait, so some steps run in lanes, beside the others. Each lane runs its
 # steps in order. A tier waits for such a step where it lists it; `+STEP` makes a lane wait for one.
-# The first four install tools that the fault runs share, so the tier waits for them before those.
 lanes=(
-    '+build samples libraries objectstorage storeddata console http packages archive compose'
-    # These take less time than the build. In an idle lane they would starve, and then run alone.
-    '+tools clippy doc'
-    '+upgrade kafkacopy kafkadiff'
-    '+upgrade +storeddata schemasuites stores kafkasuites'
+    # The steps up to `packages` install tools that the fault runs share.
+    '+build +release samples libraries objectstorage storeddata packages console http'
+    '+test +packages flights powerloss chaos combined kafka'
+    # It takes less time than the build. In an idle lane it would starve, and then run alone.
+    '+tools clippy'
+    '+kafka kafkacopy kafkadiff'
+    '+kafka schemasuites stores kafkasuites'
 )
 # These lanes run at the lowest priority, so none of their steps may have a deadline.
 idle_lanes=(
-    '+tools scripts typescript deny advisories patch cross +build instructions tutorialbuild asan'
+    '+tools scripts typescript deny advisories patch cross +build +release instructions tutorialbuild asan'
+    '+clippy doc'
 )
 
 # With CI_BASE, a step listed here runs only if a changed path starts with one of its prefixes, or
@@ -75,8 +80,8 @@ declare -A paths=(
     [composeflights]='Dockerfile docker-compose.yml .env broker/server/src/config'
 )
 
-# What scripts/instructions counts, and the drivers of other brokers for scripts/compare.
-measuring_features=highwater-broker/instructions,highwater-bench/compare
+# The default tier checks each feature once. The others add seeds, clients and releases.
+is_brief() { [ "$tier" = default ]; }
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
@@ -128,13 +133,20 @@ step_lists() {
     ! grep . "$work/stale"
 }
 
-# Clippy and rustdoc share a target directory, so that they never hold the tests' lock. They read no
+# Makes Cargo run Clippy as `cargo clippy` does, so that rustdoc can reuse the crates that it has
+# checked. A target directory of their own keeps both from holding the tests' lock. They read no
 # object files, so `true` stands in for the compiler of C dependencies.
-use_check_directory() { export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/check CC=true AR=true; }
+use_clippy() {
+    export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/check CC=true AR=true
+    export RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
+    export FEATURES=highwater-dev-features-broker/all
+    # The drivers for other brokers add 43 crates, so the default tier checks them only after a change.
+    if ! is_brief || ! git diff --quiet "${CI_BASE:-HEAD~}" -- bench Cargo.lock; then FEATURES+=,highwater-bench/compare; fi
+}
 
 step_clippy() {
-    use_check_directory
-    cargo clippy --workspace --all-targets --features "$measuring_features" --locked --quiet -- -D warnings
+    use_clippy
+    cargo check --workspace --all-targets --features "$FEATURES" --locked --quiet
 }
 
 # Python that predates the type check. All other Python, except tests, must pass `mypy --strict`.
@@ -185,8 +197,8 @@ step_typescript() { scripts/http/clients --lint; }
 
 # The documentation has no warning, and the libraries are compatible with every release.
 step_doc() {
-    use_check_directory
-    cargo test --quiet --locked --manifest-path scripts/public-api.d/Cargo.toml --target-dir "$CARGO_TARGET_DIR/public-api"
+    cargo test --quiet --locked --manifest-path scripts/public-api.d/Cargo.toml --target-dir "$CARGO_TARGET_DIR/check/public-api"
+    use_clippy
     scripts/public-api
 }
 
@@ -194,21 +206,36 @@ step_doc() {
 step_lints() { cargo test --locked --quiet --package highwater-examples --test it; }
 step_unit() { cargo test --workspace --locked --quiet --no-fail-fast --lib --bins -- --skip simulation::; }
 
-# Brokers under test wait for one another most of the time: two tests for each processor take half as long.
+# Fewer than .cargo/config.toml sets on two processors, because other steps run beside the tests.
 test_threads=${RUST_TEST_THREADS:-$((2 * $(getconf _NPROCESSORS_ONLN)))}
 
 # One build for the tests and the scripts. Without --tests, the dependencies would get other
 # features than in `cargo test`, and everything would be compiled twice.
-step_build() {
-    cargo build --workspace --locked --quiet --bins --tests
-    [ "$PROFILE" = debug ] ||
-        cargo build --workspace --locked --quiet --bins --profile "$PROFILE" --features "$measuring_features"
+step_build() { cargo build --workspace --locked --quiet --bins --tests; }
+
+# The programs of the end-to-end steps, if PROFILE is not `debug`.
+step_release() {
+    [ "$PROFILE" != debug ] || { echo 'set PROFILE=release for this step'; return 1; }
+    cargo build --workspace --locked --quiet --bins --profile "$PROFILE" --features highwater-broker/instructions
 }
 
-# The README's command, with more seeds. The simulators also start at another seed than by default.
+# After the build, no test command in CONTRIBUTING.md compiles anything.
+step_rebuilds() {
+    local package
+    for package in $(sed -n 's/.*cargo test -p \([a-z-]*\).*/\1/p' CONTRIBUTING.md | sort -u); do
+        cargo test --locked --package "$package" --no-run 2>"$work/rebuilt"
+        if grep Compiling "$work/rebuilt"; then
+            echo "'cargo test -p $package' selects other features than the workspace: add them to dev-features/Cargo.toml"
+            return 1
+        fi
+    done
+}
+
+# The README's command. The simulators start at another seed than by default.
 step_test() {
-    export HIGHWATER_SIMULATION_FIRST=1000 HIGHWATER_SIMULATION_SEEDS=${SIMULATION_SEEDS:-30}
-    export HIGHWATER_ACCESS_SEEDS=0..2 HIGHWATER_BACKUP_SEEDS=0..3 HIGHWATER_LOG_CASES=4000
+    export HIGHWATER_SIMULATION_FIRST=1000
+    is_brief || export HIGHWATER_SIMULATION_SEEDS=${SIMULATION_SEEDS:-30} \
+        HIGHWATER_ACCESS_SEEDS=0..2 HIGHWATER_BACKUP_SEEDS=0..3 HIGHWATER_LOG_CASES=4000
     RUST_TEST_THREADS=$test_threads cargo test --workspace --locked --no-fail-fast
 }
 
@@ -224,20 +251,26 @@ step_portable() {
 # A type check for macOS and ARM Linux. The default tier checks the two crates that call libc. A lint
 # keeps system-specific code out of the others, so checking them would repeat Clippy's build.
 step_cross() {
-    [ "$tier" != default ] || set -- --package=highwater-{platform,storage}
+    ! is_brief || set -- --package=highwater-{platform,storage}
     scripts/platforms/cross-check "$@"
 }
 
 # Runs the tests marked #[ignore = "needs NEED"] for each NEED given, and fails unless all of them ran.
 run_ignored() {
-    local need found names=() log=$work/ignored
+    local need found names=()
     for need in "$@"; do
         mapfile -t found < <(git grep -h -A 1 -F "#[ignore = \"needs $need\"]" -- '*.rs' | sed -n 's/.*fn \([a-z0-9_]*\)(.*/\1/p')
         [ ${#found[@]} -gt 0 ] || { echo "no test needs $need"; return 1; }
         names+=("${found[@]}")
     done
-    cargo test --workspace --locked --tests --no-fail-fast -- --ignored "${names[@]}" | tee "$log"
-    [ "$(awk '/^test result: ok/ { n += $4 } END { print n + 0 }' "$log")" -eq ${#names[@]} ] || { echo "expected ${#names[@]} tests to run"; return 1; }
+    run_tests "${names[@]}"
+}
+
+# Runs the ignored tests named, and fails unless all of them ran.
+run_tests() {
+    local log=$work/ignored
+    cargo test --workspace --locked --tests --no-fail-fast -- --ignored "$@" | tee "$log"
+    [ "$(awk '/^test result: ok/ { n += $4 } END { print n + 0 }' "$log")" -eq $# ] || { echo "expected $# tests to run"; return 1; }
 }
 
 can_mount() { mkdir -p "$work/mount" && mount "$@" "$work/mount" && umount "$work/mount"; }
@@ -266,15 +299,20 @@ step_machine() {
     for need in "${!probes[@]}"; do
         if ${probes[$need]} >/dev/null 2>&1; then available+=("$need"); else missing+="; $need"; fi
     done
-    [ ${#available[@]} -eq 0 ] || run_ignored "${available[@]}"
+    [ ${#available[@]} -eq 0 ] || RUST_TEST_THREADS=$test_threads run_ignored "${available[@]}"
     [ -z "$missing" ] || skip "some tests did not run. They need: ${missing#; }"
 }
 
+# Prints the releases to check: all of them, or the oldest and the newest.
+releases() { if is_brief; then scripts/releases --list | sed -n '1p; $p'; else scripts/releases --list; fi; }
+
 # A rolling upgrade under load from each release. Skipped if their binaries are not available.
 step_upgrade() {
-    HIGHWATER_RELEASES=$(scripts/releases)
-    export HIGHWATER_RELEASES
-    run_ignored 'the released binaries'
+    local commits
+    mapfile -t commits < <(releases)
+    HIGHWATER_RELEASES=$(scripts/releases "${commits[@]}")
+    export HIGHWATER_RELEASES RUST_TEST_THREADS=$test_threads
+    if is_brief; then run_tests "${commits[@]/#/rolling_upgrade_from_}"; else run_ignored 'the released binaries'; fi
 }
 
 # The mapping's unsafe code under AddressSanitizer: readers that hold slices while segments retire, are cut and written over.
@@ -322,7 +360,7 @@ step_advisories() {
 # the default tier.
 flights_file() {
     local file=$PWD/examples/data/flights-week1.csv.gz
-    [ "$tier" = default ] || [ ! -f "${HIGHWATER_TEST_DATA:-}/flights.csv.gz" ] || file=$HIGHWATER_TEST_DATA/flights.csv.gz
+    is_brief || [ ! -f "${HIGHWATER_TEST_DATA:-}/flights.csv.gz" ] || file=$HIGHWATER_TEST_DATA/flights.csv.gz
     echo "${FLIGHTS_FILE:-$file}"
 }
 
@@ -333,7 +371,11 @@ step_instructions() {
 }
 
 # The data directories and the backup that the releases wrote.
-step_storeddata() { NO_BUILD=1 scripts/stored-data; }
+step_storeddata() {
+    local commits
+    mapfile -t commits < <(releases)
+    NO_BUILD=1 scripts/stored-data "${commits[@]}"
+}
 
 # Tiered storage and backups against MinIO.
 step_objectstorage() { NO_BUILD=1 scripts/object-storage/check; }
@@ -355,32 +397,44 @@ step_flights() { NO_BUILD=1 scripts/flights-check --file "$(flights_file)"; }
 # Three real processes that lose power at random moments, then a slow disk and a failing one.
 step_powerloss() {
     [ "$(uname -s)" = Linux ] || skip "seccomp filters are Linux's"
-    NO_BUILD=1 scripts/power-loss --rounds 3
+    local rounds=3
+    ! is_brief || rounds=1
+    NO_BUILD=1 scripts/power-loss --rounds "$rounds"
 }
 
 # Three real processes in networks of their own: killed, stopped, cut off and half cut off, under load.
 # The script installs what it needs, and exits with 77 where it cannot.
 step_chaos() {
-    local rounds=3
-    [ "$tier" != default ] || rounds=1
-    NO_BUILD=1 scripts/chaos --rounds "${CHAOS_ROUNDS:-$rounds}" --faults 2
+    local rounds=3 clients=()
+    ! is_brief || rounds=1 clients=(--clients 'native,librdkafka')
+    NO_BUILD=1 scripts/chaos --rounds "${CHAOS_ROUNDS:-$rounds}" --faults 2 "${clients[@]}"
 }
 
-# All features at once, checked against a ledger.
-step_combined() {
-    local rounds=evolve_schema+add_partitions+change_permissions+read_errors+no_permission,change_filter+restore,clock_ahead
-    [ "$tier" != full ] || rounds+=,reset_connections+recover_tiered+migrate+roll_back_source,copy_cluster+copy_starts_first,change_filter+switch_over,change_filter+fail_over
-    NO_BUILD=1 scripts/chaos --clients combined --seed 1 --steps "$rounds"
-}
+# All features at once, checked against a ledger after each of the rounds $1.
+run_combined() { NO_BUILD=1 scripts/chaos --clients combined --seed 1 --steps "$1"; }
+step_combined() { run_combined evolve_schema+add_partitions+change_permissions+read_errors+no_permission; }
+step_backups() { run_combined change_filter+restore,clock_ahead; }
+step_copies() { run_combined reset_connections+recover_tiered+migrate+roll_back_source,copy_cluster+copy_starts_first; }
+step_switches() { run_combined change_filter+switch_over,change_filter+fail_over; }
 
 # The Python and TypeScript libraries: lints, types, packages and scenarios.
 step_libraries() { run_scripts libraries; }
 
 # Other projects' clients of Kafka, from their own registries: a leader and a member of each group are killed under them.
-step_kafka() { run_scripts kafka-clients secured; }
+step_kafka() {
+    if is_brief; then
+        run_scripts secured
+        NO_BUILD=1 scripts/kafka-clients librdkafka java
+    else
+        run_scripts kafka-clients secured
+    fi
+}
 
 # The HTTP API beside its own description.
-step_http() { NO_BUILD=1 scripts/http-check; }
+step_http() {
+    ! is_brief || export EXAMPLES=5
+    NO_BUILD=1 scripts/http-check
+}
 
 # The console's tasks and pages in a real browser.
 step_console() { NO_BUILD=1 scripts/console-pages; }
@@ -435,6 +489,8 @@ step_kafkacopy() {
     run_scripts kafka-copy-check
     NO_BUILD=1 scripts/kafka-copy-check --mirror
 }
-step_ecosystem() { run_scripts kafka-ecosystem; }
+step_ecosystem() { NO_BUILD=1 scripts/kafka-ecosystem streams connect mirror transactions-tool; }
+step_exactlyonce() { NO_BUILD=1 scripts/kafka-ecosystem streams-eos connect-eos flink flink-pooling; }
+step_migrations() { NO_BUILD=1 scripts/kafka-ecosystem streams-migration flink-migration; }
 step_schemasuites() { run_scripts schema-suites; }
 step_avro() { run_scripts avro-oracle; }

@@ -1,6 +1,7 @@
 """Tests .ci/run with toy steps in a scratch repository."""
 
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -11,6 +12,7 @@ STEPS = """
 quick_tier=(first lists)
 default_tier=(first build use lint)
 full_tier=("${default_tier[@]}" outside)
+prerequisites=(first build)
 lanes=('+first build')
 idle_lanes=('+build lint')
 common_paths=.ci/
@@ -28,7 +30,7 @@ class RunTest(unittest.TestCase):
     def setUp(self):
         self.root = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, self.root)
-        self.shell("mkdir .ci src && echo a >src/a")
+        self.shell("mkdir .ci src && echo a >src/a && echo target >.gitignore")
         shutil.copy(Path(__file__).with_name("run"), self.root / ".ci")
         self.define("")
         self.shell("git init -q && git add . && git -c user.name=a -c user.email=a@example.org commit -qm a")
@@ -44,6 +46,9 @@ class RunTest(unittest.TestCase):
         self.assertEqual(done.returncode, status, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
+    def started(self, output):
+        return re.findall(r"^=== (\w+)$", output, re.MULTILINE)
+
     def test_tiers_run_their_steps_and_wait_for_the_lanes(self):
         self.assertIn("2 passed, 0 failed, 0 skipped", self.shell(".ci/run --quick"))
         self.assertIn("4 passed, 0 failed, 0 skipped", self.shell(".ci/run"))
@@ -53,6 +58,28 @@ class RunTest(unittest.TestCase):
         self.define("export PROFILE=debug; step_use() { printenv PROFILE; }")
         self.assertIn("=== use\ndebug\n", self.shell(".ci/run"))
         self.assertIn("=== use\nrelease\n", self.shell(".ci/run --full"))
+
+    def test_full_tier_repeats_only_the_steps_that_have_not_passed_for_this_tree(self):
+        self.define("step_outside() { [ -e target/installed ]; }")
+        self.assertIn("4 passed, 1 failed", self.shell(".ci/run --full", 1))
+        output = self.shell("touch target/installed && .ci/run --full")
+        self.assertEqual(self.started(output), ["first", "build", "outside"])
+        self.assertIn("5 passed, 0 failed", output)
+        self.assertEqual(len(self.started(self.shell(".ci/run"))), 4)
+        for change in ("touch src/new", "echo b >src/a"):
+            self.assertEqual(len(self.started(self.shell(f"{change} && .ci/run --full"))), 5)
+
+    def test_full_tier_can_run_in_parts(self):
+        self.assertEqual(self.started(self.shell(".ci/run --full use")), ["first", "build", "use"])
+        for _ in range(2):
+            started = self.started(self.shell(".ci/run --full"))
+            self.assertNotIn("use", started)
+            self.assertIn("outside", started, "a skipped step has not passed")
+
+    def test_step_is_not_remembered_if_a_file_changed_while_it_ran(self):
+        self.define("step_use() { echo b >src/a; }")
+        self.shell(".ci/run --full use && git checkout src/a")
+        self.assertIn("use", self.started(self.shell(".ci/run --full use")))
 
     def test_step_stops_at_its_first_error_and_the_run_continues(self):
         self.define("step_first() { false | cat; true; }; step_build() { false; true; }; step_use() { :; }")

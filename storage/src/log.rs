@@ -172,7 +172,7 @@ impl Log {
     /// Returns the end of the log in `dir` without modifying anything, not even a torn tail. Fails
     /// in the same cases as `open`.
     pub fn peek_end(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
-        recovery::peek_end(disk, dir)
+        Ok(Self::peek_range(disk, dir)?.end)
     }
 
     /// Former name of [`Self::peek_end`].

@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -107,14 +108,20 @@ pub(super) fn open(
     Ok((log, report))
 }
 
-/// Implements `Log::peek_end`.
-pub(super) fn peek_end(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
-    let found = find_segments(disk, dir)?;
-    let options = LogOptions::default();
-    let mut recovery = Recovery::new(disk, dir, &options, 0);
-    match (recovery.check_segments(&found.candidates)?, found.summary_error) {
-        (Some(_), Some(error)) => Err(error),
-        _ => Ok(recovery.end()),
+impl Log {
+    /// Like [`Self::peek_end`], and also returns the start.
+    #[doc(hidden)]
+    pub fn peek_range(disk: &dyn Disk, dir: &Path) -> Result<Range<LogStart>, StorageError> {
+        let found = find_segments(disk, dir)?;
+        let options = LogOptions::default();
+        let mut recovery = Recovery::new(disk, dir, &options, 0);
+        match (recovery.check_segments(&found.candidates)?, found.summary_error) {
+            (Some(_), Some(error)) => Err(error),
+            _ => {
+                let end = recovery.end();
+                Ok(recovery.intact.first().map_or(end, |first| first.header.start)..end)
+            }
+        }
     }
 }
 

@@ -83,7 +83,7 @@ use rand::rngs::SmallRng;
 
 pub use conditions::Expectations;
 pub(crate) use discard::{DiscardRequest, DiscardedSegments, DurableDiscard};
-pub(crate) use open::{CoreConfig, NewCore, OpenError, durable_floor};
+pub(crate) use open::{CoreConfig, NewCore, OpenError, check_retained, durable_floor};
 pub use proposal::{Conditions, FirstSequence, MirrorAppend, RemoteChange};
 pub(crate) use proposal::{Proposal, ProposalBody};
 pub(crate) use quiesce::WakeTimer;

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_storage::{HardState, Log, LogReader, StorageError};
+use highwater_storage::{Compacted, HardState, Log, LogReader, LogStart, OpenSealed, StorageError};
 use highwater_wire::internal::{CopyHistory, UploadsContinuation};
 
-use super::core::{Core, joined_key};
+use super::core::{Core, check_retained, joined_key};
 use super::engine::{Engine, PartitionSettings, ReplicaError};
 use super::files::checkpoint::ReplicaFiles;
 use super::files::directories::SET_ASIDE;
@@ -157,7 +157,7 @@ impl Engine {
         dir: &Path,
         set_aside: Option<PathBuf>,
     ) -> Result<ReplicaCopy, StorageError> {
-        match Log::peek_end(&**self.disk(), dir) {
+        match self.peek_end(dir) {
             Ok(end) => Ok(ReplicaCopy {
                 leader_epoch: end.prev_term,
                 last_index: end.first_index - 1,
@@ -169,6 +169,18 @@ impl Engine {
             Err(error @ StorageError::Io { .. }) => Err(error),
             Err(error) => Ok(ReplicaCopy::damaged(error.to_string(), set_aside)),
         }
+    }
+
+    /// Returns the end of the copy in `dir`. Fails if it lacks records before its log, because it
+    /// would then fail to open after a recovery.
+    fn peek_end(&self, dir: &Path) -> Result<LogStart, StorageError> {
+        let log = Log::peek_range(&**self.disk(), dir)?;
+        let files = ReplicaFiles::new(Arc::clone(self.disk()), dir);
+        if let Some(state) = files.load_state()? {
+            let compacted = Compacted::load(Arc::clone(self.disk()), dir, OpenSealed::default())?;
+            check_retained(&files, &state, &compacted, log.start)?;
+        }
+        Ok(log.end)
     }
 
     /// Makes the best local copy the sole member of its group, with ID `replica`. It will lead in a

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::Client;
+use highwater_client::{Client, Lost};
 use highwater_proto::v1;
 
 use super::nodes::*;
@@ -116,18 +116,56 @@ async fn follower_that_missed_a_compaction_gets_the_same_live_records() {
     assert_live_records(&nodes, behind, &live, 160).await;
 }
 
+/// Publishes 60 events, of which the first few keys remain only in the compacted part.
+async fn publish_and_compact(nodes: &Nodes, group: u64) -> Live {
+    let mut live = Live::new();
+    publish(nodes, &mut live, 0..5).await;
+    publish_keys(nodes, &mut live, 1, 5..60).await;
+    until("compaction", || async {
+        (0..3).all(|index| {
+            first_index(nodes, index, group) > 30 && nodes.status(index, group).high_watermark == 60
+        })
+    })
+    .await;
+    live
+}
+
+fn remove_manifest(nodes: &Nodes, index: usize, group: u64) {
+    std::fs::remove_file(nodes.group_dir(index, group).join("compacted/manifest")).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_uses_the_only_replica_that_has_its_manifest() {
+    let mut nodes = start().await;
+    let group = nodes.groups(TOPIC)[0];
+    let live = publish_and_compact(&nodes, group).await;
+    nodes.stop_all().await;
+    remove_manifest(&nodes, 0, group);
+    remove_manifest(&nodes, 1, group);
+    nodes.run_all().await;
+
+    let client = Client::connect(&nodes.broker(2).client_addr().to_string()).await.unwrap();
+    let (admin, lost) = (client.admin(), Lost::Partition(TOPIC, 0));
+    until("a list of all copies", || async {
+        admin.copies(lost).await.is_ok_and(|found| found.copies.len() == 3)
+    })
+    .await;
+    for copy in admin.copies(lost).await.unwrap().copies {
+        assert_eq!(copy.damage.contains("compacted/manifest"), copy.node != 3, "{copy:?}");
+    }
+    until("the recovery", || async { admin.recover(lost, 3).await.is_ok() }).await;
+    assert_live_records(&nodes, 2, &live, 60).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_that_lost_its_manifest_is_rebuilt_from_the_others() {
     let mut nodes = start().await;
     let group = nodes.groups(TOPIC)[0];
+    let live = publish_and_compact(&nodes, group).await;
     let damaged = (nodes.leader(group).await + 1) % 3;
-    let mut live = Live::new();
-    publish(&nodes, &mut live, 0..5).await;
-    publish_keys(&nodes, &mut live, 1, 5..60).await;
-    until("compaction", || async { first_index(&nodes, damaged, group) > 30 }).await;
     let old = nodes.replica(damaged, group).replica_id();
     nodes.stop(damaged).await;
-    std::fs::remove_file(nodes.group_dir(damaged, group).join("compacted/manifest")).unwrap();
+    remove_manifest(&nodes, damaged, group);
     nodes.run(damaged).await;
 
     until("a new replica catching up", || async {

@@ -104,9 +104,10 @@ fn peek_end_matches_open_and_changes_nothing() {
         let contents = || contents().map(|name| bytes(Path::new(DIR).join(name)));
         let before: Vec<_> = contents().collect();
         let end = Log::peek_end(&*disk, Path::new(DIR)).unwrap();
+        let range = Log::peek_range(&*disk, Path::new(DIR)).unwrap();
         assert!(contents().eq(before), "seed {seed}: the files were modified");
         let (log, report) = open(&disk);
-        assert_eq!(end, log.end(), "seed {seed}");
+        assert_eq!((end, range), (log.end(), log.start()..log.end()), "seed {seed}");
         torn += u64::from(report.cut_from.is_some());
     }
     assert!(torn > 0);

@@ -210,27 +210,14 @@ impl Core {
         tracing::debug!(group = state.group_id, ?report, "log recovered");
         log.set_write_behind(config.machine.is_none());
         let compacted = Compacted::load(Arc::clone(&config.disk), &config.dir, open_sealed)?;
+        check_retained(&files, &state, &compacted, log.start())?;
+        compacted.remove_unlisted_files()?;
         align_with_compacted(&mut log, &compacted, &files)?;
         if state.highest_replica_id == 0 {
             // The file predates membership changes.
             state.highest_replica_id = state.nodes.keys().copied().max().unwrap_or(0);
         }
         let start = start_checkpoint(&files, &log, &mut state)?;
-        if compacted.end().is_none()
-            && let Some(missing) =
-                offsets_before_log(state.log_start_offset, state.remote, log.start())
-        {
-            return Err(OpenError::Storage(StorageError::Corrupt {
-                path: config.dir,
-                index: log.first_index() - 1,
-                detail: format!(
-                    "offsets {} to {} are retained, but are not in the log, and compacted/manifest is missing",
-                    missing.start,
-                    missing.end - 1
-                ),
-            }));
-        }
-        compacted.remove_unlisted_files()?;
         let mut commit = floor.committed.max(log.first_index() - 1);
         let (derived, applied) = if let Some(machine) = &mut config.machine {
             machine.restore(start.index, &start.state_machine).map_err(OpenError::Snapshot)?;
@@ -337,6 +324,41 @@ pub(crate) fn durable_floor(saved: &SavedState, state: &ReplicaState) -> Durable
     DurableFloor { committed: commit.max(state.applied_index), promised: saved.promised }
 }
 
+fn corrupt(files: &ReplicaFiles, index: u64, detail: impl Into<String>) -> StorageError {
+    StorageError::Corrupt { path: files.dir().to_owned(), index, detail: detail.into() }
+}
+
+/// Fails unless every record before `start`, the start of the log, was deleted, evicted to the
+/// object store, or compacted. It modifies nothing.
+pub(crate) fn check_retained(
+    files: &ReplicaFiles,
+    state: &ReplicaState,
+    compacted: &Compacted,
+    start: LogStart,
+) -> Result<(), StorageError> {
+    if let Some(end) = compacted.end() {
+        if start.first_index > end.first_index {
+            let detail = "entries between the compacted part and the log are missing";
+            return Err(corrupt(files, end.first_index, detail));
+        }
+        return Ok(());
+    }
+    let Some(missing) = offsets_before_log(state.log_start_offset, state.remote, start) else {
+        return Ok(());
+    };
+    // If a crash interrupted a snapshot's installation, only its checkpoint has the new log start.
+    let before = start.first_index - 1;
+    if let Some(snapshot) = files.load_checkpoint(before)?
+        && offsets_before_log(snapshot.log_start_offset, snapshot.remote, start).is_none()
+    {
+        return Ok(());
+    }
+    let (first, last) = (missing.start, missing.end - 1);
+    let detail =
+        format!("offsets {first} to {last} are not in the log, and compacted/manifest is missing");
+    Err(corrupt(files, before, detail))
+}
+
 /// Ensures that the log continues where the compacted part ends.
 ///
 /// A log that starts earlier still holds compacted entries, which the next retention check drops. A
@@ -349,17 +371,6 @@ fn align_with_compacted(
     files: &ReplicaFiles,
 ) -> Result<(), StorageError> {
     let Some(end) = compacted.end() else { return Ok(()) };
-    let corrupt = |index: u64, detail: &str| StorageError::Corrupt {
-        path: files.dir().to_owned(),
-        index,
-        detail: detail.into(),
-    };
-    if log.first_index() > end.first_index {
-        return Err(corrupt(
-            end.first_index,
-            "entries between the compacted part and the log are missing",
-        ));
-    }
     let before = end.first_index - 1;
     if log.reader().term(before) == Some(end.prev_term) {
         if log.last_index() == before {
@@ -376,7 +387,9 @@ fn align_with_compacted(
     }
     match files.load_checkpoint(before)? {
         Some(checkpoint) if checkpoint.term == end.prev_term => log.reset(end),
-        _ => Err(corrupt(log.last_index() + 1, "the log ends before the compacted part does")),
+        _ => {
+            Err(corrupt(files, log.last_index() + 1, "the log ends before the compacted part does"))
+        }
     }
 }
 

@@ -16,7 +16,7 @@ fi
 
 quick_tier=(fmt lists scripts clippy lints unit)
 default_tier=(
-    tools fmt lists build rebuilds test slow portable machine upgrade
+    tools fmt lists build rebuilds test portable machine upgrade
     samples libraries objectstorage storeddata packages archive compose console http
     flights powerloss chaos combined kafka composeflights
     scripts typescript deny advisories patch clippy doc cross instructions
@@ -25,7 +25,7 @@ default_tier=(
 prerequisites=(tools build release)
 full_tier=(
     "${prerequisites[@]}" fmt lists "${default_tier[@]:4}"
-    backups copies switches
+    slow backups copies switches
     kafkacopy kafkadiff schemasuites stores kafkasuites shop httpclients quotas
     ecosystem exactlyonce migrations avro
     generated fuzzbuild cargoinstall crates asan tutorialbuild tutorial
@@ -437,7 +437,10 @@ step_http() {
 }
 
 # The console's tasks and pages in a real browser.
-step_console() { NO_BUILD=1 scripts/console-pages; }
+step_console() {
+    ! is_brief || set -- -k test_login. -k test_events. -k test_queues.
+    NO_BUILD=1 scripts/console-pages "$@"
+}
 
 # The samples in the README and the manual.
 step_samples() { NO_BUILD=1 scripts/samples; }

@@ -199,16 +199,22 @@ async fn consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_falls_beh
         let topic = client.admin().get_topic(TOPIC).await;
         topic.is_ok_and(|topic| topic.partitions[0].in_sync.contains(&(near as u64 + 1)))
     };
-    soon("the follower falling behind", async {
-        while is_in_sync().await {
-            workload.publish_large(4, 400_000).await;
+    // On a busy machine, the follower may also lag for a moment while its disk still has room.
+    for attempt in 1.. {
+        soon("the follower falling behind", async {
+            while is_in_sync().await {
+                workload.publish_large(4, 400_000).await;
+            }
+        })
+        .await;
+        // Some of these events exist only on the leader and the third node.
+        workload.publish(50).await;
+        workload.read().await;
+        if !is_in_sync().await {
+            break;
         }
-    })
-    .await;
-    // Some of these events exist only on the leader and the third node.
-    workload.publish(50).await;
-    workload.read().await;
-    assert!(!is_in_sync().await, "the follower must still be out of sync");
+        assert!(attempt < 10, "the follower must still be out of sync");
+    }
     // The consumer returns to the follower once it has caught up.
     std::fs::remove_file(ballast).unwrap();
     workload.until_served_by(&cluster.nodes[near]).await;

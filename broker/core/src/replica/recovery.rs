@@ -171,15 +171,13 @@ impl Engine {
         }
     }
 
-    /// Returns the end of the copy in `dir`. Fails if it lacks records before its log, because it
-    /// would then fail to open after a recovery.
+    /// Returns the end of the copy in `dir`. Fails if it lacks its state or the records before its
+    /// log, because it would then fail to open after a recovery.
     fn peek_end(&self, dir: &Path) -> Result<LogStart, StorageError> {
         let log = Log::peek_range(&**self.disk(), dir)?;
         let files = ReplicaFiles::new(Arc::clone(self.disk()), dir);
-        if let Some(state) = files.load_state()? {
-            let compacted = Compacted::load(Arc::clone(self.disk()), dir, OpenSealed::default())?;
-            check_retained(&files, &state, &compacted, log.start)?;
-        }
+        let compacted = Compacted::load(Arc::clone(self.disk()), dir, OpenSealed::default())?;
+        check_retained(&files, &files.require_state()?, &compacted, log.start)?;
         Ok(log.end)
     }
 

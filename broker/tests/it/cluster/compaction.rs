@@ -130,18 +130,27 @@ async fn publish_and_compact(nodes: &Nodes, group: u64) -> Live {
     live
 }
 
-fn remove_manifest(nodes: &Nodes, index: usize, group: u64) {
-    std::fs::remove_file(nodes.group_dir(index, group).join("compacted/manifest")).unwrap();
+fn remove_file(nodes: &Nodes, index: usize, group: u64, name: &str) {
+    std::fs::remove_file(nodes.group_dir(index, group).join(name)).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_uses_the_only_replica_that_has_its_manifest() {
+    recover_after_two_replicas_lose("compacted/manifest").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_uses_the_only_replica_that_has_its_state() {
+    recover_after_two_replicas_lose("replica").await;
+}
+
+async fn recover_after_two_replicas_lose(file: &str) {
     let mut nodes = start().await;
     let group = nodes.groups(TOPIC)[0];
     let live = publish_and_compact(&nodes, group).await;
     nodes.stop_all().await;
-    remove_manifest(&nodes, 0, group);
-    remove_manifest(&nodes, 1, group);
+    remove_file(&nodes, 0, group, file);
+    remove_file(&nodes, 1, group, file);
     nodes.run_all().await;
 
     let client = Client::connect(&nodes.broker(2).client_addr().to_string()).await.unwrap();
@@ -151,7 +160,7 @@ async fn recovery_uses_the_only_replica_that_has_its_manifest() {
     })
     .await;
     for copy in admin.copies(lost).await.unwrap().copies {
-        assert_eq!(copy.damage.contains("compacted/manifest"), copy.node != 3, "{copy:?}");
+        assert_eq!(copy.damage.contains(file), copy.node != 3, "{copy:?}");
     }
     until("the recovery", || async { admin.recover(lost, 3).await.is_ok() }).await;
     assert_live_records(&nodes, 2, &live, 60).await;
@@ -165,7 +174,7 @@ async fn replica_that_lost_its_manifest_is_rebuilt_from_the_others() {
     let damaged = (nodes.leader(group).await + 1) % 3;
     let old = nodes.replica(damaged, group).replica_id();
     nodes.stop(damaged).await;
-    remove_manifest(&nodes, damaged, group);
+    remove_file(&nodes, damaged, group, "compacted/manifest");
     nodes.run(damaged).await;
 
     until("a new replica catching up", || async {

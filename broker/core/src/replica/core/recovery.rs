@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use highwater_storage::{Log, LogStart, StorageError};
+use highwater_storage::{Log, LogStart};
 use highwater_wire::internal::{
     QueueChange, QueuesEntry, ReplicaCheckpoint, ReplicaState, TransactionsImage,
 };
@@ -86,11 +86,7 @@ fn open_copy(
     floor: u64,
 ) -> Result<(ReplicaFiles, ReplicaState, Log), OpenError> {
     let files = ReplicaFiles::new(Arc::clone(&config.disk), &config.dir);
-    let Some(mut state) = files.load_state()? else {
-        let path = config.dir.clone();
-        let detail = "there is no replica in this directory".to_owned();
-        return Err(StorageError::Corrupt { path, index: 0, detail }.into());
-    };
+    let mut state = files.require_state()?;
     let (log, _) = Log::open(Arc::clone(&config.disk), &config.dir, config.log.clone(), floor)?;
     // The log may have lost entries that the `replica` file reflects.
     state.applied_index = state.applied_index.min(log.last_index());

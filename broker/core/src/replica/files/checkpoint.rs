@@ -56,6 +56,15 @@ impl ReplicaFiles {
         self.load(STATE_FILE, STATE_MAGIC)
     }
 
+    /// Like [`Self::load_state`], but a missing file is corruption.
+    pub(crate) fn require_state(&self) -> Result<ReplicaState, StorageError> {
+        self.load_state()?.ok_or_else(|| StorageError::Corrupt {
+            path: self.dir.join(STATE_FILE),
+            index: 0,
+            detail: "the file is missing".to_owned(),
+        })
+    }
+
     /// Stores the state durably, unless a newer one is already stored. Segment discards store it
     /// concurrently with the thread that applies entries.
     pub(crate) fn store_state(&self, state: &ReplicaState) -> Result<(), StorageError> {

@@ -50,6 +50,8 @@ const READ_ATTEMPTS_MAX: usize = 10;
 #[derive(Debug)]
 pub struct Compacted {
     shared: Arc<Shared>,
+    /// The names that `load` found and the manifest does not list.
+    unlisted: Vec<String>,
 }
 
 /// Read size for verification.
@@ -99,7 +101,7 @@ impl Compacted {
         log_dir: &Path,
         open: OpenSealed,
     ) -> Result<Self, StorageError> {
-        let compacted = Self::load(disk, log_dir, open)?;
+        let mut compacted = Self::load(disk, log_dir, open)?;
         compacted.remove_unlisted_files()?;
         Ok(compacted)
     }
@@ -115,7 +117,7 @@ impl Compacted {
     ) -> Result<Self, StorageError> {
         let dir = log_dir.join(DIR_NAME);
         let manifest = CompactedManifest::load(&*disk, &dir)?;
-        let names = disk.list(&dir).io_context("list", &dir)?;
+        let mut names = disk.list(&dir).io_context("list", &dir)?;
         let last_file = names.iter().filter_map(|name| parse_file_name(name)).max();
         let next_file = last_file.unwrap_or(0).saturating_add(1);
         let infos = manifest.as_ref().map_or(&[][..], |manifest| &manifest.segments);
@@ -123,6 +125,10 @@ impl Compacted {
             .iter()
             .map(|info| open_segment(&*disk, &dir, info))
             .collect::<Result<Vec<_>, StorageError>>()?;
+        let is_listed = |file: u64| infos.iter().any(|segment| segment.file == file);
+        names.retain(|name| {
+            name != manifest::FILE_NAME && !parse_file_name(name).is_some_and(is_listed)
+        });
         let has_manifest = manifest.is_some();
         let state = State { version: 0, manifest, segments };
         let shared = Shared {
@@ -138,20 +144,15 @@ impl Compacted {
             // about to drop the entries that the manifest covers.
             shared.sync_dirs()?;
         }
-        Ok(Self { shared: Arc::new(shared) })
+        Ok(Self { shared: Arc::new(shared), unlisted: names })
     }
 
-    /// Removes the files that the manifest does not list. Call it before staging a replacement.
+    /// Removes the files that the manifest did not list when it was loaded.
     #[doc(hidden)]
-    pub fn remove_unlisted_files(&self) -> Result<(), StorageError> {
-        let Shared { disk, dir, .. } = &*self.shared;
-        let state = self.shared.state();
-        let is_listed = |file: u64| state.infos().iter().any(|segment| segment.file == file);
-        for name in disk.list(dir).io_context("list", dir)? {
-            if name != manifest::FILE_NAME && !parse_file_name(&name).is_some_and(is_listed) {
-                let path = dir.join(&name);
-                disk.remove_file(&path).io_context("remove", &path)?;
-            }
+    pub fn remove_unlisted_files(&mut self) -> Result<(), StorageError> {
+        for name in std::mem::take(&mut self.unlisted) {
+            let path = self.shared.dir.join(name);
+            self.shared.disk.remove_file(&path).io_context("remove", &path)?;
         }
         Ok(())
     }

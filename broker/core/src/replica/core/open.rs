@@ -209,7 +209,7 @@ impl Core {
         };
         tracing::debug!(group = state.group_id, ?report, "log recovered");
         log.set_write_behind(config.machine.is_none());
-        let compacted = Compacted::load(Arc::clone(&config.disk), &config.dir, open_sealed)?;
+        let mut compacted = Compacted::load(Arc::clone(&config.disk), &config.dir, open_sealed)?;
         check_retained(&files, &state, &compacted, log.start())?;
         compacted.remove_unlisted_files()?;
         align_with_compacted(&mut log, &compacted, &files)?;

@@ -79,6 +79,24 @@ python_environment() {
     cp "$2" "$1/requirements.txt"
 }
 
+# Copies the dependencies of the Maven project file $2 into $1/lib, unless they are up to date.
+maven_dependencies() (
+    mkdir -p "$1"
+    # Scripts run side by side.
+    exec 9>"$1/lock"
+    flock 9
+    if cmp -s "$2" "$1/installed.xml"; then return; fi
+    need mvn maven
+    rm -rf "${1:?}/lib"
+    mvn --quiet --batch-mode --file "$2" dependency:copy-dependencies -DoutputDirectory="$(realpath "$1")/lib" >&2 ||
+        skip "cannot install the dependencies of $2"
+    cp "$2" "$1/installed.xml"
+)
+
+# Installs Kafka's Java client into `kafka_java`, which all scripts share.
+kafka_java=${CARGO_TARGET_DIR:-$root/target}/kafka-clients/java
+need_kafka_java() { maven_dependencies "$kafka_java" "$root/scripts/kafka-clients.d/java/pom.xml"; }
+
 # Installs the npm packages of .ci/package.json, and sets `node_tools` to their folder.
 node_environment() {
     node_tools=${CARGO_TARGET_DIR:-$root/target}/node

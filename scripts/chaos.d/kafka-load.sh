@@ -21,18 +21,11 @@ install_librdkafka() {
 }
 
 install_java() {
-    local folder=$chaos_installed/java pom=$root/scripts/kafka-clients.d/java/pom.xml
+    local folder=$chaos_installed/java
     need javac default-jdk-headless
-    if ! cmp -s "$pom" "$folder/installed.xml"; then
-        need mvn maven
-        rm -rf "$folder"
-        install -D -m 644 "$pom" "$folder/pom.xml"
-        (cd "$folder" && mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=lib) ||
-            skip "Kafka's Java client cannot be installed"
-        cp "$pom" "$folder/installed.xml"
-    fi
+    need_kafka_java
     if ! cat "$chaos_sources"/*.java | cmp -s - "$folder/compiled.java"; then
-        javac -cp "$folder/lib/*" -d "$folder/classes" "$chaos_sources"/*.java
+        javac -cp "$kafka_java/lib/*" -d "$folder/classes" "$chaos_sources"/*.java
         cat "$chaos_sources"/*.java >"$folder/compiled.java"
     fi
 }
@@ -43,7 +36,7 @@ install_java() {
 set_java_command() {
     java=(java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData "-Djava.io.tmpdir=$1"
         -Dorg.slf4j.simpleLogger.defaultLogLevel=error
-        -cp "$chaos_installed/java/lib/*:$chaos_installed/java/classes")
+        -cp "$kafka_java/lib/*:$chaos_installed/java/classes")
 }
 
 install_kafka_clients() {

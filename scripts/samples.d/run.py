@@ -28,7 +28,7 @@ MODES = ["background", "eventually", "fails", "interrupt"]
 PROGRAMS = {
     "toml": ("sample.toml", "broker --config sample.toml config check >/dev/null"),
     "python": ("sample.py", '"$CLIENTS/python/bin/python" sample.py'),
-    "java": ("Sample.java", 'java -cp "$CLIENTS/java/*" Sample.java'),
+    "java": ("Sample.java", 'java -cp "$KAFKA_JARS/*" Sample.java'),
     "js": ("sample.mjs", "node sample.mjs"),
     "go": ("sample.go", 'go -C "$CLIENTS/go" run "$PWD/sample.go"'),
 }

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The start of every session that run.py generates. It makes the working directory look like a built
 # checkout, and defines the ways to run the function `sample`. ROOT is the checkout, BIN holds the
-# binaries, CLIENTS the installed clients, and SESSION each sample's expected and actual output.
+# binaries, CLIENTS and KAFKA_JARS the installed clients, and SESSION the expected and actual output.
 set -emo pipefail
 ip link set lo up
 # A JVM would print JAVA_TOOL_OPTIONS.

@@ -5,7 +5,7 @@
 export CARGO_TERM_COLOR=never INSTA_UPDATE=no
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 # Nothing is rebuilt in CI, and the incremental cache makes the first build slower.
-[ "${CI:-}" != true ] || export CARGO_INCREMENTAL=0
+[ "${CI:-}" != true ] || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # Maven exits before the optimising compiler pays off.
 export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1}
 # The scripts run the tests' own build, in which assertions are on.
@@ -15,20 +15,22 @@ if [ -z "${HIGHWATER_TEST_DATA:-}" ] && [ -d ../shared/data ]; then
 fi
 
 quick_tier=(fmt lists scripts clippy lints unit)
-default_tier=(
-    tools fmt lists build rebuilds test portable machine upgrade
+# What follows the builds in the default and the full tier.
+checks=(
+    rebuilds test portable machine upgrade
     samples libraries objectstorage storeddata packages archive compose console http
     flights powerloss chaos combined kafka composeflights
-    scripts typescript deny advisories patch clippy doc cross instructions
+    scripts typescript deny advisories patch clippy doc instructions
 )
+default_tier=(tools fmt lists build "${checks[@]}")
 # What other steps of the full tier need, so every part of it begins with these.
 prerequisites=(tools build release)
 full_tier=(
-    "${prerequisites[@]}" fmt lists "${default_tier[@]:4}"
+    "${prerequisites[@]}" fmt lists "${checks[@]}"
     slow backups copies switches
     kafkacopy kafkadiff schemasuites stores kafkasuites shop httpclients quotas
     ecosystem exactlyonce migrations avro
-    generated fuzzbuild cargoinstall crates asan tutorialbuild tutorial
+    apitool cross generated fuzzbuild cargoinstall crates asan tutorialbuild tutorial
 )
 
 # Brokers under test mostly wait, so some steps run in lanes, beside the others. Each lane runs its
@@ -36,7 +38,8 @@ full_tier=(
 lanes=(
     # The steps up to `packages` install tools that the fault runs share.
     '+build +release samples libraries objectstorage storeddata packages console http'
-    '+test +packages flights powerloss chaos combined kafka'
+    '+test +packages chaos combined'
+    '+test +packages flights powerloss kafka'
     # It takes less time than the build. In an idle lane it would starve, and then run alone.
     '+tools clippy'
     '+kafka kafkacopy kafkadiff'
@@ -44,8 +47,8 @@ lanes=(
 )
 # These lanes run at the lowest priority, so none of their steps may have a deadline.
 idle_lanes=(
-    '+tools scripts typescript deny advisories patch cross +build +release instructions tutorialbuild asan'
-    '+clippy doc'
+    '+tools scripts typescript deny advisories patch +build +release instructions cross tutorialbuild asan'
+    '+clippy doc apitool'
 )
 
 # With CI_BASE, a step listed here runs only if a changed path starts with one of its prefixes, or
@@ -197,9 +200,13 @@ step_typescript() { scripts/http/clients --lint; }
 
 # The documentation has no warning, and the libraries are compatible with every release.
 step_doc() {
-    cargo test --quiet --locked --manifest-path scripts/public-api.d/Cargo.toml --target-dir "$CARGO_TARGET_DIR/check/public-api"
     use_clippy
     scripts/public-api
+}
+
+# The tests of the tool that compares the APIs.
+step_apitool() {
+    cargo test --quiet --locked --manifest-path scripts/public-api.d/Cargo.toml --target-dir "$CARGO_TARGET_DIR/check/public-api"
 }
 
 # The quick tier's parts of the test step: the repository's own lints, and the unit tests.
@@ -211,7 +218,7 @@ test_threads=${RUST_TEST_THREADS:-$((2 * $(getconf _NPROCESSORS_ONLN)))}
 
 # One build for the tests and the scripts. Without --tests, the dependencies would get other
 # features than in `cargo test`, and everything would be compiled twice.
-step_build() { cargo build --workspace --locked --quiet --bins --tests; }
+step_build() { cargo build --workspace --locked --quiet --bins --tests --examples; }
 
 # The programs of the end-to-end steps, if PROFILE is not `debug`.
 step_release() {
@@ -248,12 +255,8 @@ step_portable() {
     RUST_TEST_THREADS=$test_threads scripts/platforms/portable-tests "$@"
 }
 
-# A type check for macOS and ARM Linux. The default tier checks the two crates that call libc. A lint
-# keeps system-specific code out of the others, so checking them would repeat Clippy's build.
-step_cross() {
-    ! is_brief || set -- --package=highwater-{platform,storage}
-    scripts/platforms/cross-check "$@"
-}
+# A type check for macOS and ARM Linux.
+step_cross() { scripts/platforms/cross-check; }
 
 # Runs the tests marked #[ignore = "needs NEED"] for each NEED given, and fails unless all of them ran.
 run_ignored() {

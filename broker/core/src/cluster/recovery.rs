@@ -251,6 +251,7 @@ impl Node {
                 return GetCopiesResponse { copies: vec![copy], history: None };
             }
         };
+        let is_damaged = self.inner.replicas.damaged().contains(&group);
         let reported = copies.into_iter().map(|copy| v1::ReplicaCopy {
             node_id: self.id(),
             leader_epoch: copy.leader_epoch,
@@ -259,8 +260,8 @@ impl Node {
                 METADATA_GROUP => 0,
                 _ => i64::try_from(copy.end_offset).unwrap_or(i64::MAX),
             },
-            // Neither kind counts towards a majority.
-            is_set_aside: copy.set_aside.is_some() || copy.is_incomplete,
+            // A copy that is readable but cannot serve does not count towards a majority.
+            is_set_aside: copy.set_aside.is_some() || copy.is_incomplete || is_damaged,
             damage: copy.damage.unwrap_or_default(),
         });
         GetCopiesResponse { copies: reported.collect(), history }

@@ -531,10 +531,14 @@ impl Core {
             // replica's compacted records.
             let missing =
                 remote::offsets_before_log(checkpoint.log_start_offset, checkpoint.remote, end);
-            return match missing {
-                Some(offsets) => Err(format!("the snapshot lacks the offsets {offsets:?}")),
-                None => Ok(()),
-            };
+            let Some(offsets) = missing else { return Ok(()) };
+            tracing::warn!(
+                group = self.group,
+                ?offsets,
+                "cannot catch up, because the leader has lost compacted records; move the leadership \
+                 with 'broker-cli cluster transfer-leader'"
+            );
+            return Err(format!("the snapshot lacks the offsets {offsets:?}"));
         };
         if !manifest.is_sound() || manifest.end != end {
             return Err("the snapshot's compacted segments do not end at its index".into());

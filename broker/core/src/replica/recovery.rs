@@ -171,13 +171,17 @@ impl Engine {
         }
     }
 
-    /// Returns the end of the copy in `dir`. Fails if it lacks its state or the records before its
-    /// log, because it would then fail to open after a recovery.
+    /// Returns the end of the copy in `dir`. Fails if it lacks its state, its checkpoint or the
+    /// records before its log, because it would then fail to open after a recovery.
     fn peek_end(&self, dir: &Path) -> Result<LogStart, StorageError> {
         let log = Log::peek_range(&**self.disk(), dir)?;
         let files = ReplicaFiles::new(Arc::clone(self.disk()), dir);
         let compacted = Compacted::load(Arc::clone(self.disk()), dir, OpenSealed::default())?;
         check_retained(&files, &files.require_state()?, &compacted, log.start)?;
+        let before = log.start.first_index - 1;
+        files.newest_checkpoint(before..=log.end.first_index - 1, before, |found| {
+            found.index == before || !found.state_machine.is_empty()
+        })?;
         Ok(log.end)
     }
 

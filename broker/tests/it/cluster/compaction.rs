@@ -130,8 +130,15 @@ async fn publish_and_compact(nodes: &Nodes, group: u64) -> Live {
     live
 }
 
-fn remove_file(nodes: &Nodes, index: usize, group: u64, name: &str) {
-    std::fs::remove_file(nodes.group_dir(index, group).join(name)).unwrap();
+/// Removes the files of a replica whose paths start with `prefix`.
+fn remove_files(nodes: &Nodes, index: usize, group: u64, prefix: &str) {
+    let prefix = nodes.group_dir(index, group).join(prefix);
+    for entry in std::fs::read_dir(prefix.parent().unwrap()).unwrap() {
+        let path = entry.unwrap().path();
+        if path.to_str().unwrap().starts_with(prefix.to_str().unwrap()) {
+            std::fs::remove_file(path).unwrap();
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -144,13 +151,18 @@ async fn recovery_uses_the_only_replica_that_has_its_state() {
     recover_after_two_replicas_lose("replica").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_uses_the_only_replica_that_has_its_checkpoint() {
+    recover_after_two_replicas_lose("checkpoint").await;
+}
+
 async fn recover_after_two_replicas_lose(file: &str) {
     let mut nodes = start().await;
     let group = nodes.groups(TOPIC)[0];
     let live = publish_and_compact(&nodes, group).await;
     nodes.stop_all().await;
-    remove_file(&nodes, 0, group, file);
-    remove_file(&nodes, 1, group, file);
+    remove_files(&nodes, 0, group, file);
+    remove_files(&nodes, 1, group, file);
     nodes.run_all().await;
 
     let client = Client::connect(&nodes.broker(2).client_addr().to_string()).await.unwrap();
@@ -163,7 +175,13 @@ async fn recover_after_two_replicas_lose(file: &str) {
         assert_eq!(copy.damage.contains(file), copy.node != 3, "{copy:?}");
     }
     until("the recovery", || async { admin.recover(lost, 3).await.is_ok() }).await;
-    assert_live_records(&nodes, 2, &live, 60).await;
+    for index in [2, 0, 1] {
+        until("a rebuilt replica", || async {
+            nodes.broker(index).node().replica(group).is_some_and(|it| it.high_watermark() == 60)
+        })
+        .await;
+        assert_live_records(&nodes, index, &live, 60).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,7 +192,7 @@ async fn replica_that_lost_its_manifest_is_rebuilt_from_the_others() {
     let damaged = (nodes.leader(group).await + 1) % 3;
     let old = nodes.replica(damaged, group).replica_id();
     nodes.stop(damaged).await;
-    remove_file(&nodes, damaged, group, "compacted/manifest");
+    remove_files(&nodes, damaged, group, "compacted/manifest");
     nodes.run(damaged).await;
 
     until("a new replica catching up", || async {

@@ -23,7 +23,7 @@ const STATE_MAGIC: [u8; 8] = *b"HWREPLIC";
 const CHECKPOINT_MAGIC: [u8; 8] = *b"HWCHECKP";
 const ABORTED_MAGIC: [u8; 8] = *b"HWABORTS";
 const VERSION: u32 = 1;
-const STATE_FILE: &str = "replica";
+pub(super) const STATE_FILE: &str = "replica";
 const CHECKPOINT_PREFIX: &str = "checkpoint-";
 const ABORTED_PREFIX: &str = "aborted-";
 

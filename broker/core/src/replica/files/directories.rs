@@ -9,7 +9,7 @@ use std::sync::Arc;
 use highwater_storage::{SavedState, StorageError};
 use highwater_wire::internal::ReplicaState;
 
-use super::checkpoint::ReplicaFiles;
+use super::checkpoint::{ReplicaFiles, STATE_FILE};
 use super::staging::io;
 use crate::replica::core::{joined_key, journal_key};
 use crate::replica::engine::{Engine, NewReplica, ReplicaError};
@@ -39,18 +39,12 @@ impl Engine {
 
     /// Returns whether a group's directory holds an older replica than the assigned one.
     pub(crate) fn is_superseded(&self, group: u64, assigned: u64) -> Result<bool, StorageError> {
-        match self.replica_of(group) {
-            Ok(Some(replica)) => Ok(replica < assigned),
-            // A partially created replica has never voted or acknowledged anything, and its
-            // directory is cleared when the replica is created again.
-            Ok(None) => Ok(false),
+        match unless_corrupt(self.replica_of(group))? {
+            Some(replica) => Ok(replica < assigned),
+            None if self.lacks_directory(group) => Ok(false),
             // The replica ID is lost. The directory can belong to the assigned replica only if the
             // journal shows that replica to have been in service.
-            Err(error) if error.is_corrupt() => {
-                Ok(self.inner.journal.lock().get(joined_key(assigned)).is_none())
-            }
-            // A newer release, or a working disk, may still be able to read it.
-            Err(error) => Err(error),
+            None => Ok(self.inner.journal.lock().get(joined_key(assigned)).is_none()),
         }
     }
 
@@ -125,11 +119,15 @@ impl Engine {
             false => journal.get(joined_key(new.replica)).is_some(),
         };
         if was_in_service {
+            let dir = self.group_dir(new.group);
+            let missing = match self.lacks_directory(new.group) {
+                true => format!("its directory {}", dir.display()),
+                false => format!("its file {}", dir.join(STATE_FILE).display()),
+            };
             return Err(ReplicaError::State(format!(
-                "replica {} was in service here and its directory {} is gone; restore it, or have the cluster replace the replica \
+                "replica {} was in service here and {missing} is gone; restore it, or have the cluster replace the replica \
                  ('broker-cli cluster replace-replica')",
                 new.replica,
-                self.group_dir(new.group).display()
             )));
         }
         if was_initial_member {

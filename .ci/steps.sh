@@ -223,7 +223,8 @@ step_build() { cargo build --workspace --locked --quiet --bins --tests --example
 # The programs of the end-to-end steps, if PROFILE is not `debug`.
 step_release() {
     [ "$PROFILE" != debug ] || { echo 'set PROFILE=release for this step'; return 1; }
-    cargo build --workspace --locked --quiet --bins --profile "$PROFILE" --features highwater-broker/instructions
+    # With the real commit, each commit would compile the CLI again.
+    HIGHWATER_COMMIT=dev cargo build --workspace --locked --quiet --bins --profile "$PROFILE" --features highwater-broker/instructions
 }
 
 # After the build, no test command in CONTRIBUTING.md compiles anything.

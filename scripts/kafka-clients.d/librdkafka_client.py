@@ -19,6 +19,8 @@ def consumer() -> Consumer:
             "partition.assignment.strategy": "cooperative-sticky",
             # Only this refresh ends the wait of a member whose first Metadata request died with its node.
             "topic.metadata.refresh.interval.ms": 5000,
+            # A failed run keeps its output, and only this log explains a member that stopped reading.
+            "debug": "cgrp,consumer",
         }
     )
     member.subscribe([topic])

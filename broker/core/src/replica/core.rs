@@ -278,6 +278,8 @@ pub struct Core {
     stored_applied: u64,
     /// An index past the end of the log that the leader reports as committed here, or 0.
     lost_commit: u64,
+    /// The last term whose leader sent a snapshot without its compacted records, or 0.
+    incomplete_snapshot_term: u64,
     /// While a discard is in progress: the log's first index when it started.
     discarding: Option<u64>,
     quarantined: Option<Quarantine>,
@@ -519,7 +521,7 @@ impl Core {
         }
     }
 
-    fn check_snapshot(&self, message: &Message) -> Result<(), String> {
+    fn check_snapshot(&mut self, message: &Message) -> Result<(), String> {
         let checkpoint = decode_snapshot(message.get_snapshot())?;
         let end = LogStart {
             first_index: checkpoint.index + 1,
@@ -532,12 +534,14 @@ impl Core {
             let missing =
                 remote::offsets_before_log(checkpoint.log_start_offset, checkpoint.remote, end);
             let Some(offsets) = missing else { return Ok(()) };
-            tracing::warn!(
-                group = self.group,
-                ?offsets,
-                "cannot catch up, because the leader has lost compacted records; move the leadership \
-                 with 'broker-cli cluster transfer-leader'"
-            );
+            // The leader sends it again after every heartbeat.
+            if std::mem::replace(&mut self.incomplete_snapshot_term, message.term) != message.term {
+                tracing::warn!(
+                    group = self.group,
+                    "cannot catch up, because the leader has lost compacted records; move the \
+                     leadership with 'broker-cli cluster transfer-leader'"
+                );
+            }
             return Err(format!("the snapshot lacks the offsets {offsets:?}"));
         };
         if !manifest.is_sound() || manifest.end != end {

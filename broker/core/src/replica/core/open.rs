@@ -303,6 +303,7 @@ impl Core {
             state_unsaved: false,
             stored_applied: applied,
             lost_commit: 0,
+            incomplete_snapshot_term: 0,
             discarding: None,
             quarantined: None,
             unknown_senders: BTreeMap::new(),

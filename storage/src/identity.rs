@@ -90,7 +90,7 @@ fn decode_text(bytes: &[u8]) -> Option<(String, &[u8])> {
 /// An exclusive lock on a data directory. The kernel releases it however the process exits.
 #[derive(Debug)]
 pub struct DirLock {
-    _file: File,
+    file: File,
 }
 
 impl DirLock {
@@ -105,12 +105,19 @@ impl DirLock {
             .open(&path)
             .io_context("open", &path)?;
         match file.try_lock() {
-            Ok(()) => Ok(Self { _file: file }),
+            Ok(()) => Ok(Self { file }),
             Err(TryLockError::WouldBlock) => Err(StorageError::Locked { dir: dir.to_path_buf() }),
             Err(TryLockError::Error(source)) => {
                 Err(StorageError::Io { operation: "lock", path, source })
             }
         }
+    }
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process shares the lock between its fork and its exec.
+        _ = self.file.unlock();
     }
 }
 
@@ -164,6 +171,15 @@ mod tests {
         let lock = DirLock::acquire(dir.path()).unwrap();
         let error = DirLock::acquire(dir.path()).unwrap_err();
         assert!(matches!(&error, StorageError::Locked { dir: named } if named == dir.path()));
+        drop(lock);
+        DirLock::acquire(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn directory_lock_is_released_although_a_child_process_has_its_descriptor() {
+        let dir = tempfile::tempdir().unwrap();
+        let lock = DirLock::acquire(dir.path()).unwrap();
+        let _inherited = lock.file.try_clone().unwrap();
         drop(lock);
         DirLock::acquire(dir.path()).unwrap();
     }

@@ -179,9 +179,9 @@ impl Engine {
         let compacted = Compacted::load(Arc::clone(self.disk()), dir, OpenSealed::default())?;
         check_retained(&files, &files.require_state()?, &compacted, log.start)?;
         let before = log.start.first_index - 1;
-        files.newest_checkpoint(before..=log.end.first_index - 1, before, |found| {
-            found.index == before || !found.state_machine.is_empty()
-        })?;
+        // Only an open log knows the terms of its entries.
+        let has_term = |index, term| index > before || term == log.start.prev_term;
+        files.start_checkpoint(before, log.end.first_index - 1, has_term)?;
         Ok(log.end)
     }
 

@@ -402,13 +402,8 @@ pub(super) fn start_checkpoint(
     state: &mut ReplicaState,
 ) -> Result<ReplicaCheckpoint, StorageError> {
     let before = log.first_index() - 1;
-    // A state machine's checkpoint may lie within the log. A partition's must immediately precede
-    // the first entry.
-    let matches_log = |found: &ReplicaCheckpoint| {
-        log.reader().term(found.index) == Some(found.term)
-            && (found.index == before || !found.state_machine.is_empty())
-    };
-    let mut checkpoint = files.newest_checkpoint(before..=log.last_index(), before, matches_log)?;
+    let has_term = |index, term| log.reader().term(index) == Some(term);
+    let mut checkpoint = files.start_checkpoint(before, log.last_index(), has_term)?;
     if state.applied_index < before && checkpoint.members.is_some() {
         state.members = checkpoint.members.clone();
         copy_members_from_checkpoint(&checkpoint, state);

@@ -150,6 +150,20 @@ impl ReplicaFiles {
         }
     }
 
+    /// Returns the checkpoint at the start of the log that holds the entries `before + 1..=last`.
+    /// A state machine's may lie within the log. A partition's must immediately precede it.
+    pub(crate) fn start_checkpoint(
+        &self,
+        before: u64,
+        last: u64,
+        has_term: impl Fn(u64, u64) -> bool,
+    ) -> Result<ReplicaCheckpoint, StorageError> {
+        self.newest_checkpoint(before..=last, before, |found| {
+            has_term(found.index, found.term)
+                && (found.index == before || !found.state_machine.is_empty())
+        })
+    }
+
     /// Returns the newest checkpoint in `indexes` that satisfies `is_usable`. If there is none, the
     /// state before the log's first entry (`before + 1`) is unknown, which is reported as
     /// corruption.

@@ -303,6 +303,8 @@ step_machine() {
     for need in "${!probes[@]}"; do
         if ${probes[$need]} >/dev/null 2>&1; then available+=("$need"); else missing+="; $need"; fi
     done
+    # Other steps create mount namespaces. Those would copy the tests' mounts, and keep them alive.
+    if unshare --mount true 2>/dev/null; then cargo() { unshare --mount cargo "$@"; }; fi
     [ ${#available[@]} -eq 0 ] || RUST_TEST_THREADS=$test_threads run_ignored "${available[@]}"
     [ -z "$missing" ] || skip "some tests did not run. They need: ${missing#; }"
 }

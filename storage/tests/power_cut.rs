@@ -4,7 +4,8 @@
 //! The image's page cache is the disk's volatile cache: the loop driver turns a cache flush into an
 //! fsync, and shutting the outer file system down drops all other writes.
 //!
-//! `HIGHWATER_POWER_CUTS` sets the number of cuts per file system.
+//! `HIGHWATER_POWER_CUTS` sets the number of cuts per file system. A mount namespace that another
+//! process creates meanwhile keeps the file systems alive, so run the tests under `unshare --mount`.
 #![cfg(test)]
 
 use std::fs::File;

@@ -12,18 +12,9 @@ declare -A kafka_node_pid=()
 
 # Fetches broker and tools from Maven, once. A caller that sets `kafka_release` must also set its own `kafka_folder`.
 install_kafka() {
-    local tool
-    for tool in java mvn; do command -v "$tool" >/dev/null || die "'$tool' is needed (Java 17)"; done
-    mkdir -p "$kafka_folder"
-    (
-        # Scripts run side by side.
-        flock 9
-        [ ! -e "$kafka_folder/done" ] || exit 0
-        say "fetching Kafka ..."
-        cd "$kafka_folder" && cp "$root/scripts/kafka-server.d/pom.xml" . &&
-            mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=lib \
-                ${kafka_release:+"-Dkafka.version=$kafka_release"} && touch ./done
-    ) 9>"$kafka_folder/lock" || die "Maven failed"
+    command -v java >/dev/null || die "'java' is needed (Java 17)"
+    maven_dependencies "$kafka_folder" "$root/scripts/kafka-server.d/pom.xml" \
+        ${kafka_release:+"-Dkafka.version=$kafka_release"} || die "Maven failed"
 }
 
 # Becomes class $1 of Kafka with the arguments behind it: call it in a shell of its own.

@@ -80,6 +80,7 @@ python_environment() {
 }
 
 # Copies the dependencies of the Maven project file $2 into $1/lib, unless they are up to date.
+# Further arguments go to Maven.
 maven_dependencies() (
     mkdir -p "$1"
     # Scripts run side by side.
@@ -88,7 +89,7 @@ maven_dependencies() (
     if cmp -s "$2" "$1/installed.xml"; then return; fi
     need mvn maven
     rm -rf "${1:?}/lib"
-    mvn --quiet --batch-mode --file "$2" dependency:copy-dependencies -DoutputDirectory="$(realpath "$1")/lib" >&2 ||
+    mvn --quiet --batch-mode --file "$2" "${@:3}" dependency:copy-dependencies -DoutputDirectory="$(realpath "$1")/lib" >&2 ||
         skip "cannot install the dependencies of $2"
     cp "$2" "$1/installed.xml"
 )

@@ -1,5 +1,8 @@
-//! `cluster recover --all` after two of three nodes are lost.
+//! `cluster recover --all`, when nodes are lost or only stopped.
 
+use std::process::Output;
+
+use highwater_testing::until;
 use serde_json::Value;
 
 use crate::cluster::produce;
@@ -56,5 +59,40 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
     for describe in ["topic describe orders -o json", "topic describe __scheduled -o json"] {
         assert_eq!(json(describe)["partitions"][1]["replicas"].as_array().map(Vec::len), Some(3));
     }
+    runtime.block_on(cluster.stop());
+}
+
+#[test]
+fn empty_replica_is_chosen_only_once_the_stopped_node_is_removed() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = runtime.block_on(highwater_testing::Cluster::builder().nodes(3).start());
+    let servers = cluster.servers();
+    let survivor = servers.split(',').next().expect("an address");
+    let repeat = |line: &str, is_done: &dyn Fn(Output) -> bool| {
+        let options = ["--server", survivor, "--timeout", "60s", "--yes"];
+        let arguments: Vec<&str> = options.into_iter().chain(line.split(' ')).collect();
+        runtime.block_on(until(line, || async { is_done(cli(dir.path(), &arguments)) }));
+    };
+    let succeeds = |output: Output| output.status.success();
+    repeat("topic create logs -p 1 -r 1", &succeeds);
+    repeat("cluster move logs -p 0 --to 3", &succeeds);
+    repeat("topic describe logs -o json", &|output| {
+        serde_json::from_slice::<Value>(&output.stdout)
+            .is_ok_and(|topic| topic["partitions"][0]["replicas"] == serde_json::json!([3]))
+    });
+    repeat("cluster health --wait", &succeeds);
+
+    runtime.block_on(cluster.kill(2));
+    repeat("cluster move logs -p 0 --to 1", &succeeds);
+    // Wait for the move's empty replica.
+    repeat("cluster recover logs -p 0 -o json", &|output| stdout(&output).contains("last_index"));
+    repeat("cluster recover logs --all", &|output| {
+        assert!(!stdout(&output).contains("recovered"), "{output:?}");
+        output.status.code() == Some(1) && stdout(&output).contains("'remove-node' for node 3")
+    });
+
+    repeat("cluster remove-node 3", &succeeds);
+    repeat("cluster recover logs --all", &|output| stdout(&output).contains("recovered"));
     runtime.block_on(cluster.stop());
 }

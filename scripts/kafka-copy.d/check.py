@@ -16,7 +16,6 @@ import sys
 import time
 import traceback
 
-from confluent_kafka import ConsumerGroupTopicPartitions as GroupOffsets
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import (
     AlterConfigOpType,
@@ -128,8 +127,7 @@ class Side(Cluster):
         self.commit(self.topic + group, {Partition(self.topic, partition): Commit(offset, metadata)})
 
     def offset(self, group="", partition=0):
-        found = only(self.admin.list_consumer_group_offsets([GroupOffsets(self.topic + group)])).topic_partitions
-        return {it.partition: it.offset for it in found}.get(partition)
+        return {at.number: it.offset for at, it in self.committed(self.topic + group).items()}.get(partition)
 
 
 class Move:
@@ -508,6 +506,20 @@ def first_release(move):
     assert target.settings()["retention.ms"] == "3600000000"
 
 
+def moved_coordinator(move):
+    """Moves the coordinators of all groups, so it runs alone."""
+    target = move.target
+    target.create()
+    target.write(range(2))
+    target.seek(1)
+    for number, partition in target.metadata().topics["__consumer_offsets"].partitions.items():
+        transfer = f"cluster transfer-leader __consumer_offsets -p {number} --to {partition.leader % 3 + 1}"
+        subprocess.run(["broker-cli", "--timeout", "60s", *transfer.split()], capture_output=True, check=True)
+    assert target.offset() == 1
+    target.seek(2)
+    assert target.offset() == 2
+
+
 def unreachable(move):
     """Kills a Highwater node, so it runs last. It copies the other way: Kafka has one broker."""
     move.source, move.target = move.target, move.source
@@ -532,11 +544,11 @@ def passes(function):
 
 
 def main():
-    names = sys.argv[4:] or [*CASES, "unreachable"]
+    exclusive = {it.__name__: it for it in (moved_coordinator, unreachable)}
+    names = sys.argv[4:] or [*CASES, *exclusive]
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        results = list(pool.map(passes, [CASES[name] for name in names if name != "unreachable"]))
-    if "unreachable" in names:
-        results.append(passes(unreachable))
+        results = list(pool.map(passes, [CASES[name] for name in names if name not in exclusive]))
+    results += [passes(function) for name, function in exclusive.items() if name in names]
     print(f"{sum(results)} passed, {results.count(False)} failed")
     return 0 if all(results) else 1
 

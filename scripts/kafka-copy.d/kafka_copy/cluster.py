@@ -252,7 +252,7 @@ class Cluster:
         request = kafka.ConsumerGroupTopicPartitions(group)
         return {
             Partition(it.topic, it.partition): Commit(it.offset, it.metadata or "")
-            for it in self._ask_coordinator(self.admin.list_consumer_group_offsets, request)
+            for it in self._ask_coordinator(AdminClient.list_consumer_group_offsets, request)
             if it.offset >= 0
         }
 
@@ -261,15 +261,29 @@ class Cluster:
         for first in range(0, len(offsets), COMMIT_PARTITIONS_MAX):
             batch = offsets[first : first + COMMIT_PARTITIONS_MAX]
             request = kafka.ConsumerGroupTopicPartitions(group, batch)
-            self._ask_coordinator(self.admin.alter_consumer_group_offsets, request)
+            self._ask_coordinator(AdminClient.alter_consumer_group_offsets, request)
 
     def _ask_coordinator(
-        self, call: Callable[..., Mapping[str, Future[Any]]], request: object
+        self,
+        call: Callable[..., Mapping[str, Future[Any]]],
+        request: kafka.ConsumerGroupTopicPartitions,
     ) -> list[kafka.TopicPartition]:
-        timeout = self.timeout_s
-        return self._retry(
-            lambda: checked(only(call([request], request_timeout=timeout)).topic_partitions)
-        )
+        def ask() -> list[kafka.TopicPartition]:
+            self._confirm_coordinator(request.group_id)
+            found = only(call(self.admin, [request], request_timeout=self.timeout_s))
+            return checked(found.topic_partitions)
+
+        return self._retry(ask)
+
+    def _confirm_coordinator(self, group: str) -> None:
+        """librdkafka caches a former coordinator, and crashes if it asks that for offsets."""
+        try:
+            only(self.admin.describe_consumer_groups([group], request_timeout=self.timeout_s))
+        except kafka.KafkaException as error:
+            # Other errors may apply only to describing, for example for a Streams group.
+            if error.args[0].code() in RETRIABLE:
+                self.admin = AdminClient(self.config)
+                raise
 
     def _retry(self, request: Callable[[], T]) -> T:
         """The admin client does not retry when a leader or coordinator moves, so this does."""

@@ -79,7 +79,7 @@ async fn any_node_serves_every_unary_call() {
     let rejected =
         work_until((&queues[0], &queues[2]), SettleAction::Reject, |it| it.dead_lettered == 3);
     assert_eq!(rejected.await, all);
-    retried(async || queues[1].redrive().await).await;
+    while retried(async || queues[1].redrive().await).await.has_more {}
     queues[2].until_counts(|counts| counts.ready == 3).await;
     until("the reopened messages being listed", || async {
         queues[0].list_stuck(None, 0).await.is_ok_and(|page| page.messages.len() == 3)

@@ -28,8 +28,8 @@ prerequisites=(tools build release)
 full_tier=(
     "${prerequisites[@]}" fmt lists "${checks[@]}"
     slow backups copies switches
-    kafkacopy kafkadiff schemasuites stores kafkasuites shop httpclients quotas
-    ecosystem exactlyonce migrations avro
+    kafkacopy kafkadiff scenarios1 scenarios2 schemasuites stores kafkasuites
+    shop httpclients quotas ecosystem exactlyonce migrations avro
     apitool cross generated fuzzbuild cargoinstall crates asan tutorialbuild tutorial
 )
 
@@ -42,7 +42,7 @@ lanes=(
     '+test +packages flights powerloss kafka'
     # It takes less time than the build. In an idle lane it would starve, and then run alone.
     '+tools clippy'
-    '+kafka kafkacopy kafkadiff'
+    '+kafka kafkacopy kafkadiff scenarios1 scenarios2'
     '+kafka schemasuites stores kafkasuites'
 )
 # These lanes run at the lowest priority, so none of their steps may have a deadline.
@@ -489,10 +489,9 @@ step_quotas() { run_scripts quotas; }
 step_httpclients() { run_scripts http/clients; }
 
 # Comparisons with other projects, and their own test suites.
-step_kafkadiff() {
-    NO_BUILD=1 scripts/kafka-diff
-    NO_BUILD=1 scripts/kafka-diff scenarios
-}
+step_kafkadiff() { NO_BUILD=1 scripts/kafka-diff; }
+step_scenarios1() { NO_BUILD=1 scripts/kafka-diff scenarios --seeds 0..2; }
+step_scenarios2() { NO_BUILD=1 scripts/kafka-diff scenarios --seeds 2..4; }
 step_kafkasuites() { run_scripts kafka-suites; }
 step_kafkacopy() {
     run_scripts kafka-copy-check

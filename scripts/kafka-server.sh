@@ -45,7 +45,7 @@ share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0"
         for setting in "$@"; do echo "$setting"; done
     } >"$settings"
-    (kafka_class kafka.tools.StorageTool format --cluster-id "$(head -c 16 /dev/urandom | base64 | tr +/ -_ | tr -d =)" \
+    (kafka_class kafka.tools.StorageTool format --cluster-id="$(head -c 16 /dev/urandom | base64 | tr +/ -_ | tr -d =)" \
         --config "$settings") >"$work/kafka.log" 2>&1 || die "Kafka's folder could not be formatted: $(tail -n 3 "$work/kafka.log")"
     # In a shell of its own that becomes Kafka, so that it can be ended by its id.
     (KAFKA_LOG=${KAFKA_LOG:-warn} kafka_class kafka.Kafka "$settings") >>"$work/kafka.log" 2>&1 &

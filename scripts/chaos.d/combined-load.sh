@@ -43,7 +43,7 @@ install_combined() {
     install_store
     need openssl openssl
     need faketime faketime
-    libfaketime=$(faketime -m -f +0 printenv LD_PRELOAD)
+    libfaketime=$("$root/scripts/lib.d/faketime" -m -f +0 printenv LD_PRELOAD)
     if is_planned fill_disk; then need mkfs.ext4 e2fsprogs; fi
     if is_planned read_errors; then need strace strace; fi
     if is_planned no_permission; then need setpriv util-linux; fi
@@ -92,7 +92,7 @@ eventually() {
 
 # Creates $1.pem and $1.key. The certificate is also valid on a node whose clock is wrong.
 make_certificate() {
-    output=$(faketime -f -100d openssl req -x509 -days 1000 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+    output=$("$root/scripts/lib.d/faketime" -f -100d openssl req -x509 -days 1000 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
         -subj "/CN=${1##*/}" -keyout "$1.key" -out "$1.pem" "${@:2}" 2>&1) || die "cannot create $1.pem: $output"
 }
 

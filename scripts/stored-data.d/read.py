@@ -381,7 +381,8 @@ def read_without_bucket(binaries: Path, stored: Path, port: int) -> Contents:
 
 def set_date_of_subprocesses(date: str) -> None:
     """Leaves this process on the real clock, because time.sleep fails under libfaketime."""
-    printenv = ["faketime", "-m", date, "printenv", "LD_PRELOAD", "FAKETIME"]
+    faketime = str(Path(__file__).parent.parent / "lib.d" / "faketime")
+    printenv = [faketime, "-m", date, "printenv", "LD_PRELOAD", "FAKETIME"]
     library, offset = subprocess.check_output(printenv, text=True).splitlines()
     os.environ.update(LD_PRELOAD=library, FAKETIME=offset, FAKETIME_DONT_FAKE_MONOTONIC="1")
 

@@ -91,6 +91,10 @@ fn empty_replica_is_chosen_only_once_the_stopped_node_is_removed() {
         assert!(!stdout(&output).contains("recovered"), "{output:?}");
         output.status.code() == Some(1) && stdout(&output).contains("'remove-node' for node 3")
     });
+    repeat("cluster recover logs -p 0 --from 1", &|output| {
+        assert!(!output.status.success(), "{output:?}");
+        stderr(&output).contains("the replica is empty")
+    });
 
     repeat("cluster remove-node 3", &succeeds);
     repeat("cluster recover logs --all", &|output| stdout(&output).contains("recovered"));

@@ -26,6 +26,7 @@ use highwater_wire::v1::{self, UploadsChoice};
 use self::uploads::describe_plan;
 use self::uploads::plan::{RecoveryPlan, SurvivingCopy};
 use super::membership::majority::format_list;
+use super::metadata::Metadata;
 use super::node::Node;
 use super::out_of_service::OutOfService;
 use super::placement::desired_replicas;
@@ -92,7 +93,11 @@ impl Node {
                     end_offset: copy.end_offset.unsigned_abs(),
                     history: found.histories.get(&copy.node_id).cloned().unwrap_or_default(),
                 };
-                let plan = self.plan_recovery(lost.group, &uploads, &surviving, choice).await;
+                let mut plan = self.plan_recovery(lost.group, &uploads, &surviving, choice).await;
+                if copy.last_index == 0 && lost.partition.is_some() {
+                    let silent = &found.replicas.silent_node_ids;
+                    plan.obstacle = empty_copy_obstacle(&self.metadata(), silent).or(plan.obstacle);
+                }
                 plans.insert(copy.node_id, plan);
             }
         }
@@ -440,6 +445,20 @@ impl Node {
         let node = self.clone();
         self.run_blocking(move || node.reopen(group_id)).await
     }
+}
+
+/// Returns why a partition must not continue from an empty replica yet. A move or a removal creates
+/// one, and it may replace the others only once the operator has given up their `silent` nodes.
+fn empty_copy_obstacle(metadata: &Metadata, silent: &[NodeId]) -> Option<String> {
+    let active = metadata.active_nodes().map(|node| node.id);
+    let awaited: Vec<NodeId> = active.filter(|node| silent.contains(node)).collect();
+    (!awaited.is_empty()).then(|| {
+        format!(
+            "the replica is empty, and a node that may have the events does not respond; start \
+             it, or give it up with 'cluster add-node' or 'remove-node' for node {}",
+            format_list(&awaited)
+        )
+    })
 }
 
 fn recovery_error(why: String) -> BrokerError {

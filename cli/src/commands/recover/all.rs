@@ -7,16 +7,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_client::{
-    Admin, Copies, Lost, NodeDescription, NodeState, RecoveryPlan, UploadsChoice,
-};
+use highwater_client::{Admin, Copies, Lost, RecoveryPlan, UploadsChoice};
 use serde::Serialize;
 
 use super::{INTERNAL_LOSSES, StoreView, caveat, describe_loss, plan_from, rank};
 use crate::commands::{RETRY_BACKOFF, Session};
 use crate::env;
 use crate::failure::Failure;
-use crate::output::{self, count, list, or_dash, table};
+use crate::output::{self, count, or_dash, table};
 
 /// How long to wait for the metadata leader. Just after `recover --metadata`, a node may not know it.
 const METADATA_LEADER_WAIT: Duration = Duration::from_secs(5);
@@ -51,28 +49,20 @@ struct Recovery {
 
 impl Recovery {
     /// Chooses the most complete readable copy, which must be on node `from` if that is given.
-    fn plan(
-        (topic, partition): (String, u32),
-        found: Copies,
-        from: Option<u64>,
-        nodes: &[NodeDescription],
-    ) -> Self {
-        // A move or a removal creates empty replicas. One of them may replace the others only once
-        // the operator has given up every node that does not respond.
-        let may_return =
-            |id: &u64| nodes.iter().any(|node| node.id == *id && node.state != NodeState::Draining);
-        let awaited: Vec<u64> = found.silent_nodes.iter().copied().filter(may_return).collect();
-        let readable = || {
-            let copies = found.copies.iter().filter(|copy| copy.damage.is_empty());
-            copies.filter(|copy| copy.last_index > 0 || awaited.is_empty())
-        };
+    fn plan(topic: String, partition: u32, found: Copies, from: Option<u64>) -> Self {
+        let readable = || found.copies.iter().filter(|copy| copy.damage.is_empty());
         let best = readable().map(rank).max();
         let chosen =
             readable().find(|it| Some(rank(it)) == best && from.is_none_or(|id| id == it.node));
         let error = match (chosen, best) {
             (Some(_), _) => None,
-            (None, Some(_)) => Some("another node has a more complete copy".to_owned()),
-            (None, None) => Some(describe_missing_copy(&found, &awaited)),
+            (None, Some(_)) => Some("another node has a more complete copy"),
+            (None, None) if found.uploaded.is_some() || found.store_error.is_some() => Some(
+                "no readable replica; to continue from the object store, first run 'cluster add-node' or 'remove-node' for its node",
+            ),
+            (None, None) => Some(
+                "no readable copy; to restart it empty, first run 'cluster add-node' or 'remove-node' for its node",
+            ),
         };
         let mut recovery = Self {
             topic,
@@ -82,7 +72,7 @@ impl Recovery {
             warning: chosen.and_then(|copy| caveat(&found, copy.node)),
             silent_nodes: found.silent_nodes.clone(),
             recovered: false,
-            error,
+            error: error.map(str::to_owned),
             store: StoreView::new(&found),
             continues_uploads: false,
             upload_warnings: Vec::new(),
@@ -120,18 +110,6 @@ impl Recovery {
     }
 }
 
-fn describe_missing_copy(found: &Copies, awaited: &[u64]) -> String {
-    let remedy = match found.uploaded.is_some() || found.store_error.is_some() {
-        true => "no readable replica; to continue from the object store",
-        false => "no readable copy; to restart it empty",
-    };
-    let nodes = match awaited {
-        [] => "its node".to_owned(),
-        _ => format!("node {}", list(awaited)),
-    };
-    format!("{remedy}, first run 'cluster add-node' or 'remove-node' for {nodes}")
-}
-
 /// Recovers the partitions of `topic`, or of all topics.
 pub(crate) async fn run(
     session: &Session,
@@ -163,13 +141,12 @@ pub(crate) async fn run(
         Some(topic) => (unavailable_in(session, admin, topic).await?, 0),
         None => unavailable_in_cluster(session, admin).await?,
     };
-    let nodes = &cluster.nodes;
     let plans = stream::iter(lost).map(|(topic, partition)| async move {
         let context = format!("looking for copies of partition {partition} of '{topic}'");
         // The client limits this call, which can take longer than the session's timeout.
         let found = admin.recover_with(Lost::Partition(&topic, partition), None, choice).await;
         let found = found.map_err(|error| Failure::from(error).context(&context));
-        found.map(|found| Recovery::plan((topic, partition), found, from, nodes))
+        found.map(|found| Recovery::plan(topic, partition, found, from))
     });
     let mut recoveries: Vec<Recovery> =
         plans.buffered(CONCURRENT_REQUESTS_MAX).try_collect().await?;

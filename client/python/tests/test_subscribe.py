@@ -49,10 +49,84 @@ def test_subscribe_from_a_cursor(client, name):
         cursors = [subscription.cursor, *(subscription.cursor for _ in islice(subscription, 3))]
     client.publish(name, 3)
     starts = [next(client.subscribe(name, start=it)).offset for it in cursors]
-    assert all(start <= yielded for yielded, start in enumerate(starts))
-    assert starts[-1] == 3
+    assert all(start <= handled for handled, start in zip([0, 0, 1, 2], starts, strict=True))
     # Nothing refers to those subscriptions any more.
     until(lambda: not has_threads())
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("fails", [False, True])
+def test_cursor_passes_an_event_only_at_the_next_read(broker, client, name, is_async, fails):
+    client.publish(name, "first")
+
+    def read():
+        with suppress(OSError), client.subscribe(name, start="start") as subscription:
+            for _ in subscription:
+                if fails:
+                    raise OSError
+                subscription.close()
+        return subscription.cursor
+
+    async def read_async():
+        async with hw.AsyncClient(broker.servers) as reader:
+            with suppress(OSError):
+                async with await reader.subscribe(name, start="start") as subscription:
+                    async for _ in subscription:
+                        if fails:
+                            raise OSError
+                        await subscription.close()
+        return subscription.cursor
+
+    cursor = asyncio.run(read_async()) if is_async else read()
+    client.publish(name, "second")
+    with client.subscribe(name, start=cursor) as subscription:
+        assert next(subscription).value == (b"first" if fails else b"second")
+
+
+@pytest.mark.parametrize("ending", ["close", "close_client", "drop"])
+def test_subscribe_keeps_its_sending_side_open(ending):
+    half_closed = threading.Event()
+
+    def get_cluster(request, context):
+        return pb.GetClusterResponse(broker={"cluster_id": "mock"}).SerializeToString()
+
+    def subscribe(requests, context):
+        next(requests)
+        yield pubsub.SubscribeResponse(cursor="first").SerializeToString()
+        with suppress(grpc.RpcError):
+            next(requests, None)
+        half_closed.set()
+
+    def client_threads():
+        return [
+            it
+            for it in threading.enumerate()
+            if it not in before and not it.name.startswith("mock")
+        ]
+
+    services = {
+        "v1.ClusterService": {"GetCluster": grpc.unary_unary_rpc_method_handler(get_cluster)},
+        "pubsub.v1.PubSubService": {"Subscribe": grpc.stream_stream_rpc_method_handler(subscribe)},
+    }
+    handlers = [
+        grpc.method_handlers_generic_handler(f"highwater.{k}", v) for k, v in services.items()
+    ]
+    with ThreadPoolExecutor(2, "mock") as pool:
+        server = grpc.server(pool, handlers)
+        address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+        server.start()
+        before = threading.enumerate()
+        try:
+            with hw.Client(address) as client:
+                subscription = client.subscribe("topic")
+                assert not half_closed.wait(0.3)
+                if ending == "drop":
+                    del subscription
+                else:
+                    (subscription if ending == "close" else client).close()
+                until(lambda: half_closed.is_set() and not client_threads())
+        finally:
+            server.stop(None).wait()
 
 
 def test_subscribe_receives_the_largest_event(client):

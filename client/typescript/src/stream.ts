@@ -40,8 +40,9 @@ export class ResponseStream<M extends Method> {
       .on("readable", () => this.#wake?.())
       .on("end", end)
       .on("error", end)
-      .on("close", end)
-      .end(frame);
+      .on("close", end);
+    // No half-close, at which a proxy such as Envoy starts its response timeout.
+    this.#stream.write(frame);
   }
 
   get address(): string {

@@ -59,7 +59,10 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
     }
   }
 
-  /** A `start` that skips no event that was not yielded yet. It may repeat the last few. */
+  /**
+   * A `start` that skips no unhandled event. It may repeat the last few. An event counts as handled
+   * once the loop requests the next one.
+   */
   get cursor(): string {
     return this.#cursor;
   }
@@ -110,12 +113,12 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
             toNumber(offset),
           );
         }
-        if (deliveries.length === 0) this.#cursor = cursor;
         for (const delivery of deliveries) {
           signal.throwIfAborted();
-          if (delivery === deliveries.at(-1)) this.#cursor = cursor;
           yield toEvent(this.#topic, delivery);
         }
+        // Only the next read gets here, so a loop that fails keeps the cursor before its event.
+        this.#cursor = cursor;
       }
     } catch (error) {
       this.#signal?.throwIfAborted();

@@ -6,7 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { format } from "node:util";
 import { Client, defineEvent, NotFoundError, type ReceivedEvent } from "highwater-client";
 import { startBroker, type TestBroker } from "highwater-client/testing";
-import { cli, range, readAll } from "./support";
+import { cli, range, readAll, startProxy, until } from "./support";
 
 async function take(source: AsyncIterable<ReceivedEvent>, count: number) {
   const events = [];
@@ -61,14 +61,51 @@ describe("subscriptions", { concurrency: 4 }, () => {
     await client.publish("resumed", { value: 3 });
     const firstAfter = async (start?: string) =>
       (await take(await client.subscribe("resumed", { start }), 1))[0]?.offset ?? NaN;
-    for (const [yielded, cursor] of cursors.entries())
-      assert((await firstAfter(cursor)) <= yielded);
-    assert.equal(await firstAfter(cursors.at(-1)), 3);
+    for (const [index, handled] of [0, 0, 1, 2].entries())
+      assert((await firstAfter(cursors[index])) <= handled);
 
     const warn = t.mock.method(console, "warn", () => undefined);
     await cli(broker.servers, ["--yes", "topic", "trim", "resumed", "--to=2"]);
     assert.equal(await firstAfter(cursors[0]), 2);
     assert.match(format(...(warn.mock.calls[0]?.arguments ?? [])), /0 continues at offset 2/);
+  });
+
+  test("the cursor passes an event only at the next read", async () => {
+    for (const fails of [false, true]) {
+      const topic = `saved-${fails}`;
+      await client.declareTopic(topic);
+      await client.publish(topic, { value: "first" });
+      const subscription = await client.subscribe(topic, { start: "start" });
+      const read = async () => {
+        for await (const { offset } of subscription) {
+          if (fails) throw new Error(`cannot handle ${offset}`);
+          subscription.close();
+        }
+      };
+      await (fails ? assert.rejects(read, /cannot handle/) : read());
+      await client.publish(topic, { value: "second" });
+      const [next] = await take(await client.subscribe(topic, { start: subscription.cursor }), 1);
+      assert.equal(String(next?.value), fails ? "first" : "second");
+    }
+  });
+
+  test("subscribe keeps its sending side open", async () => {
+    await client.declareTopic("open");
+    let request: http2.ServerHttp2Stream | undefined;
+    using proxy = await startProxy(
+      broker.servers,
+      () => false,
+      (headers, stream) => {
+        if (headers[":path"]?.endsWith("Subscribe")) request = stream;
+      },
+    );
+    await using proxied = new Client(proxy.servers);
+    const subscription = await proxied.subscribe("open");
+    await client.publish("open", { value: 1 });
+    await subscription[Symbol.asyncIterator]().next();
+    assert.equal(request?.state.remoteClose, 0);
+    subscription.close();
+    await until(() => request?.destroyed);
   });
 
   test("subscribe receives the largest event", async () => {

@@ -93,10 +93,18 @@ export async function freeAddress(): Promise<string> {
   }
 }
 
-/** A gRPC proxy that drops its connection in place of each response that `isLost` selects. */
-export async function startProxy(target: string, isLost: (method: string) => boolean) {
+/**
+ * A gRPC proxy that drops its connection in place of each response that `isLost` selects.
+ * `onRequest` may change the headers.
+ */
+export async function startProxy(
+  target: string,
+  isLost: (method: string) => boolean,
+  onRequest?: (headers: http2.IncomingHttpHeaders, stream: http2.ServerHttp2Stream) => void,
+) {
   const upstream = http2.connect(`http://${target}`);
   const server = http2.createServer().on("stream", (stream, headers) => {
+    onRequest?.(headers, stream);
     const call = upstream.request(headers).on("error", () => stream.destroy());
     stream.on("error", () => call.destroy()).pipe(call);
     let trailers = {};

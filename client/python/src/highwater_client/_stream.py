@@ -61,10 +61,20 @@ class Stream(Generic[R]):
 
     def _start(self, timeout_s: float) -> Iterator[R]:
         self._transport.verify(self._node, timeout_s)
-        stub: grpc.UnaryStreamMultiCallable[bytes, R] = self._node.channel.unary_stream(
+        stub: grpc.StreamStreamMultiCallable[bytes, R] = self._node.channel.stream_stream(
             self._path, None, self._response.FromString
         )
-        return stub(self._request.SerializeToString(), None, self._transport.settings.headers())
+        requests = _send_and_stay_open(self._request.SerializeToString(), self._closed)
+        return stub(requests, None, self._transport.settings.headers())
+
+
+def _send_and_stay_open(request: bytes, closed: threading.Event) -> Iterator[bytes]:
+    """Delays the half-close, at which a proxy such as Envoy starts its response timeout.
+
+    A thread of gRPC runs this. It must not refer to the stream, which could then not be dropped.
+    """
+    yield request
+    closed.wait()
 
 
 def _watch(

@@ -61,9 +61,11 @@ class Subscription:
         if not isinstance(start, str) or not start:
             raise ValueError(f"start must be 'start', 'end', a datetime or a cursor, not {start!r}")
         self._transport = transport
-        # Its `start` follows the last response, and `_cursor` the last one that was consumed.
+        # Its `start` follows the last response, and `_cursor` the last one that was handled.
         self._open = pubsub.Open(topic=topic, start=start, filter=filter)
         self._cursor = ""
+        # Replaces `_cursor` at the next read, which shows that the last event was handled.
+        self._pending_cursor = ""
         self._open_deadline = transport.deadline()
         self._records = deque[Record]()
         self._stream: Stream[pubsub.SubscribeResponse] | None = None
@@ -90,7 +92,10 @@ class Subscription:
 
     @property
     def cursor(self) -> str:
-        """A `start` that skips no event that was not yielded yet. It may repeat the last few."""
+        """A `start` that skips no unhandled event. It may repeat the last few.
+
+        An event counts as handled once the loop requests the next one.
+        """
         return self._cursor
 
     def close(self) -> None:
@@ -112,10 +117,12 @@ class Subscription:
         return not self._has_ended() and not self._cursor
 
     def _take(self) -> Record | None:
+        if self._pending_cursor:
+            self._cursor, self._pending_cursor = self._pending_cursor, ""
         if not self._records or self._is_closed():
             return None
         if len(self._records) == 1:
-            self._cursor = self._open.start
+            self._pending_cursor = self._open.start
         return self._records.popleft()
 
     def _advance(self) -> None:

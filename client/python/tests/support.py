@@ -55,12 +55,13 @@ def process(*command, **options):
 
 
 @contextmanager
-def proxy(broker, loses):
+def proxy(broker, loses, on_request=lambda method, metadata: None):
     """Forwards calls to the broker, and drops a response whenever `loses(method)` is true."""
 
     class Forwarder(grpc.GenericRpcHandler):
         def service(self, details):
             def forward(request, context):
+                on_request(details.method, dict(details.invocation_metadata))
                 response = channel.unary_unary(details.method)(request)
                 if loses(details.method):
                     context.abort(grpc.StatusCode.UNAVAILABLE, "the response was lost")

@@ -2,13 +2,14 @@ import asyncio
 import threading
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from functools import partial
 from itertools import islice
 
 import pytest
 from support import TIMEOUT_S, Order, counts, until
 
 import highwater_client as hw
-from highwater_client import _requests
+from highwater_client import _middleware, _requests
 from highwater_client.testing import running
 
 tenant = ContextVar("tenant")
@@ -147,6 +148,108 @@ def test_middleware_that_does_not_await_acknowledges_no_failure(client, name, mi
     for task in tasks:
         with suppress(hw.Reject):
             task.result()
+
+
+@pytest.mark.parametrize("kind", [hw.Worker, hw.AsyncWorker])
+def test_middleware_that_returns_its_work_acknowledges_nothing(broker, client, name, kind):
+    mistakes = [
+        lambda call_next: call_next,
+        lambda call_next: lambda: call_next(),
+        partial,
+        lambda call_next: (call_next() for _ in range(1)),
+    ]
+    client.publish_many(name, range(len(mistakes)))
+    worker = kind(client, name)
+    worker.otherwise(lambda job: None)
+
+    def blocking(job, call_next):
+        return mistakes[job.offset](call_next)
+
+    async def awaiting(job, call_next):
+        return blocking(job, call_next)
+
+    worker.use(blocking if kind is hw.Worker else awaiting)
+    run_until(worker, lambda: counts(broker, name)["finished"] == 4)
+    assert counts(broker, name)["acknowledged"] == 0
+    assert all("without calling" in it for it in reasons(client, name, 4).values())
+
+
+@pytest.mark.parametrize("wrap", [lambda it: it, asyncio.ensure_future], ids=["coroutine", "task"])
+def test_middleware_and_handler_results_are_awaited(broker, client, name, wrap):
+    client.publish(name, "")
+    worker = hw.AsyncWorker(client, name)
+
+    async def later(function):
+        await asyncio.sleep(0.01)
+        await function()
+
+    async def fail():
+        raise hw.Reject("it ran")
+
+    @worker.use
+    async def middleware(job, call_next):
+        return wrap(later(call_next))
+
+    @worker.otherwise
+    async def handle(job):
+        return wrap(later(fail))
+
+    run_until(worker, lambda: counts(broker, name)["finished"])
+    assert counts(broker, name)["acknowledged"] == 0
+    assert "it ran" in reasons(client, name, 1)[0]
+
+
+@pytest.mark.parametrize("kind", [hw.Worker, hw.AsyncWorker])
+def test_handler_that_returns_a_generator_fails(broker, client, name, kind):
+    def blocking():
+        yield
+
+    async def awaiting():
+        yield
+
+    client.publish_many(name, range(2))
+    worker = kind(client, name)
+    worker.otherwise(lambda job: awaiting() if job.offset else blocking())
+    run_until(worker, lambda: counts(broker, name)["finished"] == 2)
+    assert counts(broker, name)["acknowledged"] == 0
+
+
+@pytest.mark.parametrize("kind", [hw.Worker, hw.AsyncWorker])
+def test_middleware_that_calls_late_acknowledges_nothing(broker, client, name, kind):
+    client.publish_many(name, range(3))
+    worker, handled = kind(client, name, concurrency=1), []
+    worker.otherwise(handled.append)
+
+    def call_late(call_next):
+        with suppress(RuntimeError):
+            call_next()
+
+    def blocking(job, call_next):
+        threading.Timer(0.05, call_late, [call_next]).start()
+
+    async def awaiting(job, call_next):
+        asyncio.get_running_loop().call_later(0.05, call_late, call_next)
+
+    worker.use(blocking if kind is hw.Worker else awaiting)
+    run_until(worker, lambda: counts(broker, name)["finished"] == 3)
+    assert (handled, counts(broker, name)["acknowledged"]) == ([], 0)
+    assert all("after returning" in it for it in reasons(client, name, 3).values())
+
+
+@pytest.mark.parametrize("kind", [hw.Worker, hw.AsyncWorker])
+def test_middleware_skips_wait_once_and_within_the_limit(broker, client, name, kind, monkeypatch):
+    monkeypatch.setattr(_middleware, "_LATE_CALL_WAIT_S", 3600)
+    # If each waited, these would outlast the test.
+    client.publish_many(name, range(200))
+    worker = kind(client, name, concurrency=1, time_limit="2s")
+    worker.otherwise(lambda job: 1 / 0)
+
+    async def awaiting(job, call_next):
+        return "duplicate"
+
+    worker.use((lambda job, call_next: False) if kind is hw.Worker else awaiting)
+    run_until(worker, lambda: counts(broker, name)["finished"] == 200)
+    assert counts(broker, name)["acknowledged"] == 200
 
 
 def test_middleware_runs_inside_the_time_limit(client, name):

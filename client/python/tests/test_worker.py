@@ -5,7 +5,7 @@ import time
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
-from itertools import islice
+from itertools import groupby, islice
 from queue import Queue
 from types import SimpleNamespace
 from uuid import UUID, uuid4
@@ -262,6 +262,32 @@ def test_hung_job_that_runs_alone_does_not_stop_the_others(broker, client, name)
         proceed.set()
 
 
+def test_worker_reports_whether_it_is_busy(broker, client, name):
+    client.declare_queue(name, name)
+    polls, proceed = [], threading.Event()
+
+    def record(method, metadata):
+        if method.endswith("Receive"):
+            polls.append(metadata.get("highwater-busy"))
+
+    with proxy(broker, lambda method: False, record) as address, hw.Client(address) as proxied:
+        worker = hw.Worker(proxied, name)
+        worker.otherwise(lambda job: proceed.wait(TIMEOUT_S))
+        with running(worker):
+            until(lambda: polls)
+            client.publish(name, "")
+            until(lambda: polls[-1])
+            proceed.set()
+            until(lambda: not polls[-1])
+    assert [busy for busy, _ in groupby(polls)] == [None, "true", None]
+
+
+@pytest.fixture
+def old_broker(monkeypatch):
+    """Makes the broker treat every worker as idle, as those before 0.6.0 do."""
+    monkeypatch.setattr(_requests, "_BUSY", ())
+
+
 @contextmanager
 def suspect_beside_a_job(broker, client, name):
     """Runs a worker that gets a suspect during the job "first", which lasts until `proceed`."""
@@ -288,7 +314,7 @@ def suspect_beside_a_job(broker, client, name):
         yield partial(started.get, timeout=TIMEOUT_S), proceed
 
 
-def test_crashing_job_waits_for_a_slow_job(broker, client, name):
+def test_crashing_job_waits_for_a_slow_job(broker, client, name, old_broker):
     with suspect_beside_a_job(broker, client, name) as (next_started, proceed):
         # Longer than an ordinary job waits for a slot.
         time.sleep(_session._WAITING_S_MAX + 0.3)
@@ -296,7 +322,7 @@ def test_crashing_job_waits_for_a_slow_job(broker, client, name):
         assert [next_started(), next_started()] == [(b"suspect", 3), (b"next", 1)]
 
 
-def test_hung_job_makes_the_worker_release_a_suspect(broker, client, name, monkeypatch):
+def test_hung_job_makes_the_worker_release_a_suspect(broker, client, name, old_broker, monkeypatch):
     release = _session._RELEASE_SUSPECT._replace(delay_ms=100)
     monkeypatch.setattr(_session, "_RELEASE_SUSPECT", release)
     with suspect_beside_a_job(broker, client, name) as (next_started, proceed):
@@ -389,6 +415,44 @@ def test_postpone(broker, client, name):
     worker.run()
     assert deliveries == [1, 1, 1]
     assert counts(broker, name)["delayed"] == 1
+
+
+def test_outcomes_in_a_task_group(broker, client, name):
+    later = hw.Postpone("1h")
+    groups = [
+        [later],
+        [hw.Postpone(0), ExceptionGroup("nested", [later])],
+        [hw.Retry(delay=0), hw.Retry(delay="1h")],
+        [hw.Reject("no"), hw.Reject("no")],
+        [later, OSError()],
+        [later, hw.Reject("no")],
+    ]
+    client.declare_queue(name, name, max_deliveries=2, backoff="10ms")
+    client.publish_many(name, range(len(groups)))
+    worker, deliveries = hw.AsyncWorker(client, name), []
+
+    async def fail(error):
+        raise error
+
+    @worker.otherwise
+    async def handle(job):
+        deliveries.append(job.offset)
+        async with asyncio.TaskGroup() as tasks:
+            for error in groups[job.offset]:
+                tasks.create_task(fail(error))
+
+    async def main():
+        run = asyncio.create_task(worker.run())
+        try:
+            return await asyncio.to_thread(dead_letter_reasons, client, name, 3)
+        finally:
+            worker.stop()
+            await run
+
+    reasons = asyncio.run(main())
+    assert sorted(deliveries) == [0, 1, 2, 3, 4, 4, 5, 5]
+    assert ["ExceptionGroup" in reasons[it] for it in (3, 4, 5)] == [False, True, True]
+    assert counts(broker, name)["delayed"] == 3
 
 
 def test_invalid_time_limit_or_delay(client):

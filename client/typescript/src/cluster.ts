@@ -41,6 +41,8 @@ export interface CallOptions {
   signal?: AbortSignal;
   /** Receives each retriable error, and returns false to give up. */
   shouldRetry?: (error: HighwaterError) => boolean;
+  /** Returns additional request headers, for each attempt. */
+  metadata?: () => OutgoingHttpHeaders;
   onHeaders?: (headers: IncomingHttpHeaders) => void;
 }
 
@@ -97,7 +99,9 @@ export class Cluster {
         this.#connections.set(address, connection);
       }
       return this.#attempt(connection, timeoutMs, options, async (leftMs) => {
-        const { headers, body } = await connection.call(method, frame, leftMs, options.signal);
+        const { signal } = options;
+        const metadata = options.metadata?.();
+        const { headers, body } = await connection.call(method, frame, leftMs, signal, metadata);
         this.#responder = address;
         options.onHeaders?.(headers);
         return decodeResponse(method, headers, body);

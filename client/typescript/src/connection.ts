@@ -83,11 +83,12 @@ export class Connection {
     frame: Buffer,
     timeoutMs: number,
     signal?: AbortSignal,
+    metadata?: http2.OutgoingHttpHeaders,
   ): Promise<RawResponse> {
     signal?.throwIfAborted();
     this.#calls++;
     try {
-      return await this.#exchange(method, frame, Math.ceil(timeoutMs), signal);
+      return await this.#exchange(method, frame, Math.ceil(timeoutMs), signal, metadata);
     } catch (error) {
       signal?.throwIfAborted();
       this.#isRetired = true;
@@ -125,8 +126,9 @@ export class Connection {
     frame: Buffer,
     timeoutMs: number,
     signal?: AbortSignal,
+    metadata?: http2.OutgoingHttpHeaders,
   ): Promise<RawResponse> {
-    const stream = this.request(method, { "grpc-timeout": `${timeoutMs}m` });
+    const stream = this.request(method, { ...metadata, "grpc-timeout": `${timeoutMs}m` });
     return new Promise((resolve, reject) => {
       const headers: http2.IncomingHttpHeaders = {};
       const chunks: Buffer[] = [];

@@ -12,9 +12,9 @@ import { required } from "./wire";
 const PREFETCH_WINDOW_MS = 100;
 /** A job that has waited this long for a handler is released to other workers. */
 const WAITING_MS_MAX = 1000;
-/** The longest that a suspect waits for other jobs, and then runs alone. A shorter lock replaces it. */
+/** The longest that a suspect runs alone, or waits for other jobs. A shorter lock replaces it. */
 const SUSPECT_WINDOW_MS_MAX = 30_000;
-/** Without a delay, the broker would return a suspect with the next response. */
+/** For brokers before 0.6.0, which without a delay would return a suspect in the next response. */
 const RELEASE_SUSPECT: Outcome = { ...RELEASE, delayMs: 5000 };
 /** The worker fails once aborted handlers have held every slot for this long while connected. */
 const STUCK_MS_MAX = 30_000;
@@ -202,6 +202,7 @@ export class Dispatcher {
     const requestedAt = performance.now();
     const { topic, messages, lockMs, mustDrain } = await this.#session.receive(
       count,
+      () => this.#locks.oldestLive !== undefined,
       this.#stopping.signal,
     );
     // The response may have waited in its socket while handlers blocked the event loop.
@@ -230,7 +231,8 @@ export class Dispatcher {
   async #runAlone({ job, lock }: Waiting): Promise<void> {
     const windowMs = Math.min(this.#session.lockMs, SUSPECT_WINDOW_MS_MAX);
     const hasPassed = (since: number) => performance.now() - since > windowMs;
-    // The suspect was received last, so it is the oldest only if it is alone.
+    // The first wait is for brokers before 0.6.0, which also send a suspect to a busy worker. The
+    // suspect was received last, so it is the oldest only if it is alone.
     const oldest = () =>
       this.#isStopping || lock.isLost ? lock : required(this.#locks.oldestLive);
     await this.#until(() => oldest() === lock || hasPassed(oldest().receivedAt));

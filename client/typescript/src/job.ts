@@ -57,3 +57,22 @@ export class Postpone extends Error {
 export class Reject extends Error {
   override readonly name = "Reject";
 }
+
+/**
+ * Returns the outcome that all errors of an `AggregateError`, as from `Promise.any`, agree on, or
+ * else `thrown` itself. The longest delay suits all of them.
+ */
+export function unwrapAggregate(thrown: unknown): unknown {
+  const leaves: unknown[] = [];
+  // Iterating over a set also visits what is added meanwhile, and ends despite a cycle.
+  const errors = new Set([thrown]);
+  for (const error of errors) {
+    if (error instanceof AggregateError && Array.isArray(error.errors) && error.errors.length > 0)
+      for (const inner of error.errors) errors.add(inner);
+    else leaves.push(error);
+  }
+  if (leaves.every((leaf) => leaf instanceof Reject)) return leaves[0] ?? thrown;
+  if (leaves.every((it) => it instanceof Postpone) || leaves.every((it) => it instanceof Retry))
+    return leaves.sort((a, b) => (b.delayMs ?? 0) - (a.delayMs ?? 0))[0];
+  return thrown;
+}

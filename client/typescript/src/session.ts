@@ -7,7 +7,10 @@ import { covers } from "./filters";
 import type { Int64, QueueMessage, Settlement, SettlementFailure } from "./generated/protocol";
 import { encodeRequest, type Init, required, toNumber } from "./wire";
 
-/** Short, because a shutdown waits for the response: cancelling could strand locked jobs. */
+/**
+ * Short, because a shutdown waits for the response: cancelling could strand locked jobs. It also
+ * bounds how long the broker takes a worker that has become idle for busy.
+ */
 const RECEIVE_WAIT_MS = 1000;
 const REPORT_INTERVAL_MS = 10_000;
 /** Below this feature level, a new leader keeps only the locks that are renewed within 2 s. */
@@ -108,7 +111,7 @@ export class QueueSession {
   }
 
   /** Locks up to `countMax` messages. `stopping` ends the retries, but not a request in flight. */
-  async receive(countMax: number, stopping: AbortSignal): Promise<Delivery> {
+  async receive(countMax: number, isBusy: () => boolean, stopping: AbortSignal): Promise<Delivery> {
     let mustDrain = false;
     const request = {
       queue: this.#queue,
@@ -120,6 +123,7 @@ export class QueueSession {
     const { topic, messages, lockMs } = await this.#cluster.call("QueueService/Receive", request, {
       ...this.#persistently(stopping),
       waitMs: RECEIVE_WAIT_MS,
+      metadata: () => (isBusy() ? { "highwater-busy": "true" } : {}),
       onHeaders: (headers) => (mustDrain = headers["highwater-must-drain"] === "true"),
     });
     this.outage = undefined;

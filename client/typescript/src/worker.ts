@@ -7,9 +7,9 @@ import { hasReason, HighwaterError, invalid, InvalidRequestError } from "./error
 import { type EventType, validate } from "./events";
 import { SettleAction } from "./generated/protocol";
 import { toHealth, type WorkerHealth } from "./health";
-import { type Job, Postpone, Reject, Retry } from "./job";
+import { type Job, Postpone, Reject, Retry, unwrapAggregate } from "./job";
 import { ACKNOWLEDGE, type Outcome, RELEASE } from "./locks";
-import { callThrough, type Middleware } from "./middleware";
+import { Chain, type Middleware } from "./middleware";
 import { QueueSession } from "./session";
 import { withTrace } from "./trace";
 
@@ -58,7 +58,7 @@ export class Worker {
   readonly #dispatcher: Dispatcher;
   /** By event type. `undefined` is the key of `otherwise`. */
   readonly #registrations = new Map<string | undefined, Registration>();
-  #chain: readonly Middleware[] = [];
+  readonly #chain = new Chain();
   #run: Promise<void> | undefined;
   #startError: Error | undefined;
 
@@ -88,7 +88,7 @@ export class Worker {
       onError,
       onFatal: (error) => this.#report(error, undefined, ", the worker is stopping"),
       handle: (job) => this.#handle(job),
-      timeLimitMs: (job) => this.#find(job)?.options.timeLimitMs ?? options.timeLimitMs,
+      timeLimitMs: (job) => this.#timeLimitMs(job),
     });
   }
 
@@ -124,7 +124,7 @@ export class Worker {
     if (typeof middleware !== "function") throw invalid("middleware must be a function");
     // Its jobs would be acknowledged without running.
     if (types.isGeneratorFunction(middleware)) throw invalid("middleware cannot be a generator");
-    this.#chain = [...this.#chain, middleware];
+    this.#chain.add(middleware);
     return this;
   }
 
@@ -191,6 +191,10 @@ export class Worker {
     return this.#registrations.get(job.type) ?? this.#registrations.get(undefined);
   }
 
+  #timeLimitMs(job: Job): number | undefined {
+    return this.#find(job)?.options.timeLimitMs ?? this.#options.timeLimitMs;
+  }
+
   async #handle(job: Job): Promise<Outcome> {
     const registration = this.#find(job);
     let decodingError: unknown;
@@ -208,15 +212,18 @@ export class Worker {
         decodingError = error;
         throw error;
       }
-      await registration.handler(data as never, job);
+      // A wrapper hides a generator function from `#register`.
+      if (types.isGeneratorObject(await registration.handler(data as never, job)))
+        throw invalid("the handler returned a generator, whose body does not run");
     };
     try {
       const find = (name: string) => job.header(name) ?? job.attribute(name);
       await withTrace({ traceparent: find("traceparent"), tracestate: find("tracestate") }, () =>
-        callThrough(this.#chain, job, call),
+        this.#chain.call(job, call, this.#timeLimitMs(job)),
       );
       return ACKNOWLEDGE;
-    } catch (error) {
+    } catch (thrown) {
+      const error = unwrapAggregate(thrown);
       if (error instanceof Postpone) return { ...RELEASE, delayMs: error.delayMs };
       const isFinal =
         error instanceof Reject ||

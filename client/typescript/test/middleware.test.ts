@@ -14,7 +14,14 @@ import {
   InMemorySpanExporter,
   SimpleSpanProcessor,
 } from "@opentelemetry/sdk-trace-base";
-import { Postpone, Reject, Retry, Worker, type WorkerOptions } from "highwater-client";
+import {
+  type Middleware,
+  Postpone,
+  Reject,
+  Retry,
+  Worker,
+  type WorkerOptions,
+} from "highwater-client";
 import { startBroker, type TestBroker } from "highwater-client/testing";
 import { cli, fillQueue, range, readAll, readFirst, until } from "./support";
 
@@ -110,6 +117,48 @@ describe("around a handler", { concurrency: true }, () => {
     });
     for (const reason of Object.values(await runUntilDead(worker, "forgotten", 2)))
       assert.match(String(reason), /failed/);
+  });
+
+  test("middleware: one that returns its work acknowledges nothing", async () => {
+    const mistakes: Middleware[] = [
+      (_, next) => next,
+      async (_, next) => next,
+      (_, next) => () => next(),
+      (_, next) =>
+        (async function* () {
+          yield await next();
+        })(),
+    ];
+    const worker = await newWorker("uncalled", mistakes.length);
+    worker.otherwise(() => undefined).use((job, next) => mistakes[job.offset]?.(job, next));
+    for (const reason of Object.values(await runUntilDead(worker, "uncalled", mistakes.length)))
+      assert.match(String(reason), /without calling next/);
+  });
+
+  test("middleware: one that drops its promise chain acknowledges nothing", async () => {
+    const worker = await newWorker("late", 3, { concurrency: 1 });
+    worker.otherwise(() => undefined);
+    worker.use((_, next) => {
+      sleep(50)
+        .then(next)
+        .catch(() => undefined);
+    });
+    for (const reason of Object.values(await runUntilDead(worker, "late", 3)))
+      assert.match(String(reason), /after returning/);
+  });
+
+  test("middleware: skips wait once, and within the time limit", async () => {
+    // If each waited, these would outlast the test.
+    const worker = await newWorker("duplicates", 200, { concurrency: 1, timeLimitMs: 900 });
+    worker.otherwise(() => assert.fail()).use(() => "duplicate");
+    await runUntil(worker, async () => (await counts("duplicates")).finished === 200);
+    assert.equal((await counts("duplicates")).acknowledged, 200);
+  });
+
+  test("a handler that returns a generator fails", async () => {
+    const worker = await newWorker("lazy", 1);
+    worker.otherwise(() => (function* () {})());
+    assert.match((await runUntilDead(worker, "lazy", 1))[0], /generator/);
   });
 
   test("middleware: it runs inside the time limit", async () => {

@@ -73,8 +73,9 @@ async function fillWithCrashingJob(queue: string): Promise<void> {
 }
 
 /**
- * Gives a worker such a job (offset 0) while it runs `during` as the handler of offset 1. Returns the
- * offsets of the first three jobs that it starts.
+ * Gives a worker such a job (offset 0) while it runs `during` as the handler of offset 1. Returns
+ * the offsets of the first three jobs that it starts. Only brokers before 0.6.0 do that, so a proxy
+ * hides that the worker is busy.
  */
 async function runSuspectBesideJob(
   queue: string,
@@ -85,7 +86,13 @@ async function runSuspectBesideJob(
   await cli(broker.servers, ["queue", "alter", queue, "--lock", lock]);
   const started: number[] = [];
   let suspect: Job | undefined;
-  const worker = newWorker(queue).otherwise(async (job) => {
+  using proxy = await startProxy(
+    broker.servers,
+    () => false,
+    (headers) => delete headers["highwater-busy"],
+  );
+  await using proxied = new Client(proxy.servers);
+  const worker = newWorker(queue, {}, proxied).otherwise(async (job) => {
     const { offset } = job;
     started.push(offset);
     if (offset === 0) suspect = job;
@@ -399,6 +406,45 @@ describe("worker", { concurrency: 6 }, () => {
     assert.deepEqual([deliveries, errors, finished, delayed], [[1, 1, 1, 1, 1], [], 1, 1]);
     for (const delayMs of [-1, 13 * 3_600_000, undefined as never])
       assert.throws(() => new Postpone({ delayMs }), { name: "InvalidRequestError" });
+  });
+
+  test("outcomes in an AggregateError", async () => {
+    const later = new Postpone({ delayMs: 3_600_000 });
+    const groups = [
+      [later],
+      [new Postpone({ delayMs: 0 }), new AggregateError([later])],
+      [new Retry("", { delayMs: 0 }), new Retry("", { delayMs: 3_600_000 })],
+      [new Reject("no"), new Reject("no")],
+      [later, new Error()],
+      [later, new Reject("no")],
+      [],
+    ];
+    await fillQueue(client, "grouped", groups.length, { maxDeliveries: 2, backoff: "10ms" });
+    const deliveries: number[] = [];
+    const worker = newWorker("grouped").otherwise(({ offset }) => {
+      deliveries.push(offset);
+      return Promise.any(groups[offset]?.map((error) => Promise.reject(error)) ?? []);
+    });
+    await runUntil(worker, () => readFirst(client, "grouped.dead-letter", 4));
+    assert.deepEqual(deliveries.sort(), [0, 1, 2, 3, 4, 4, 5, 5, 6, 6]);
+    assert.equal((await counts("grouped")).delayed, 3);
+  });
+
+  test("a worker reports whether it is busy", async () => {
+    await fillQueue(client, "reported", 1);
+    const polls: unknown[] = [];
+    using proxy = await startProxy(
+      broker.servers,
+      () => false,
+      (headers) => {
+        const busy = headers["highwater-busy"] ?? "absent";
+        if (headers[":path"]?.endsWith("Receive") && busy !== polls.at(-1)) polls.push(busy);
+      },
+    );
+    await using proxied = new Client(proxy.servers);
+    const worker = newWorker("reported", {}, proxied).otherwise(() => until(() => polls[1]));
+    await runUntil(worker, () => polls.length === 3);
+    assert.deepEqual(polls, ["absent", "true", "absent"]);
   });
 
   test("bounded_prefetch", async () => {

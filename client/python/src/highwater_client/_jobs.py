@@ -1,6 +1,7 @@
 """Jobs, and the ways in which a handler can end one."""
 
 import time
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from . import _proto as pb
@@ -73,6 +74,28 @@ class Job(Record):
         A long handler should check this and raise.
         """
         return not self._lock.is_live
+
+
+def unwrap_group(error: BaseException) -> BaseException:
+    """Returns the outcome that all exceptions of a group agree on, or else `error` itself.
+
+    A `TaskGroup` wraps whatever its tasks or its body raise. The longest delay suits all of them.
+    """
+    leaves = list(_leaves(error))
+    if all(isinstance(it, Reject) for it in leaves):
+        return leaves[0]
+    for kind in Postpone, Retry:
+        if all(isinstance(it, kind) for it in leaves):
+            return max(leaves, key=lambda leaf: getattr(leaf, "delay_ms", None) or 0)
+    return error
+
+
+def _leaves(error: BaseException) -> Iterator[BaseException]:
+    if isinstance(error, BaseExceptionGroup):
+        for inner in error.exceptions:
+            yield from _leaves(inner)
+    else:
+        yield error
 
 
 def _to_delay_ms(delay: Duration) -> int:

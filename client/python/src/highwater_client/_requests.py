@@ -18,8 +18,10 @@ _GET = Method("QueueService/Get", pb.QueueServiceGetResponse)
 _RECEIVE = Method("QueueService/Receive", pb.QueueServiceReceiveResponse)
 _SETTLE = Method("QueueService/Acknowledge", pb.QueueServiceAcknowledgeResponse, writes=True)
 
-# A cancelled receive could leave jobs locked, so a shutdown waits for it.
+# A cancelled receive could leave jobs locked, so a shutdown waits for it. The wait also
+# bounds how long the broker takes a worker that has become idle for busy.
 _RECEIVE_WAIT_MS = 1_000
+_BUSY = (("highwater-busy", "true"),)
 _SETTINGS_AGE_S_MAX = 5
 # Below this feature level, a new leader keeps only the locks that are renewed within 2 s.
 _STORED_LOCKS_LEVEL = 7
@@ -79,8 +81,11 @@ class QueueRequests:
         self.queue, self.lock_s = queue, to_seconds("lock", queue.settings["lock"])
         self._filter = queue.settings.get("filter", "")
 
-    def receive(self, count: int) -> tuple[list[Job], bool]:
-        """Returns up to `count` jobs, and whether the only one must run alone."""
+    def receive(self, count: int, *, is_busy: bool) -> tuple[list[Job], bool]:
+        """Returns up to `count` jobs, and whether the only one must run alone.
+
+        Only a broker before 0.6.0 demands that of a busy worker.
+        """
         request = pb.QueueServiceReceiveRequest(
             queue=self.queue.name,
             queue_id=self.queue.id,
@@ -89,8 +94,9 @@ class QueueRequests:
             worker=self._worker,
         )
         timeout_s = _RECEIVE_WAIT_MS / 1000 + ATTEMPT_TIMEOUT_S
+        metadata = _BUSY if is_busy else ()
         with self._noting_outage():
-            response, call = self._transport.attempt(_RECEIVE, request, timeout_s)
+            response, call = self._transport.attempt(_RECEIVE, request, timeout_s, metadata)
         self.outage = None
         now, topic, lock_s = time.monotonic(), response.topic, response.lock_ms / 1000
         jobs = [Job(topic, it, Lock(it.receipt, now, lock_s)) for it in response.messages]

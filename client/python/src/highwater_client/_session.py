@@ -29,7 +29,7 @@ from ._time import backoffs
 
 _RELEASE = Outcome(pb.SETTLE_ACTION_RELEASE)
 _EXTEND = Outcome(pb.SETTLE_ACTION_EXTEND)
-# Without a delay, the broker would return a suspect with the next response.
+# For brokers before 0.6.0. Without a delay, they would return a suspect with the next response.
 _RELEASE_SUSPECT = Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=5_000)
 
 _FLUSH_TIMEOUT_S = 3
@@ -38,7 +38,7 @@ _WAITING_S_MAX = 1
 _UNCONFIRMED_MAX = 1_000
 _RENEWAL_CHECK_S = 0.25
 _WATCH_S = 0.1
-# The longest that a suspect waits for other jobs, and then runs alone. A shorter lock replaces it.
+# The longest that a suspect runs alone, or waits for other jobs. A shorter lock replaces it.
 _SUSPECT_WINDOW_S_MAX = 30
 # The worker fails once handlers without a lock have held every slot for this long while connected.
 _STUCK_S_MAX = 30
@@ -237,6 +237,7 @@ class Session:
             if self._stopping.is_set() or job.lock_lost:
                 self._record(job, _RELEASE)
             elif job._lock is self._suspect and self._oldest_other(job._lock):
+                # Only brokers before 0.6.0 send a busy worker a job that must run alone.
                 break
             elif len(self._running) < self._concurrency:
                 self._start(job)
@@ -257,6 +258,7 @@ class Session:
             if now - slot.started_at > window_s:
                 self._suspect = None
         elif suspect not in self._finished:
+            # For brokers before 0.6.0: the suspect is waiting for the worker to become idle.
             other = self._oldest_other(suspect)
             if other and now - other.received_at > window_s:
                 # Nothing was received after the suspect.
@@ -324,7 +326,8 @@ class Session:
                 self._has_room.wait(_WAITING_S_MAX / 2)
                 self._advance()
                 return
-        jobs, must_run_alone = self._requests.receive(count)
+            is_busy = any(it.is_live for it in self._held)
+        jobs, must_run_alone = self._requests.receive(count, is_busy=is_busy)
         with self._mutex:
             if must_run_alone:
                 self._suspect = jobs[-1]._lock

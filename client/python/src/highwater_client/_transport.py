@@ -30,6 +30,7 @@ _CHANNEL_OPTIONS = [
 ]
 
 R = TypeVar("R", bound=Message)
+Metadata = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True)
@@ -89,14 +90,16 @@ class Transport:
                     timeout_s *= 2
             time.sleep(min(next(delays), left_s / 2))
 
-    def attempt(self, method: Method[R], request: Message, timeout_s: float) -> tuple[R, grpc.Call]:
+    def attempt(
+        self, method: Method[R], request: Message, timeout_s: float, metadata: Metadata = ()
+    ) -> tuple[R, grpc.Call]:
         """Sends a request once. After a retriable error, the next one goes to another node."""
         node = self._current_node()
         try:
             # A write to a node that is down would have an unknown outcome, so read first.
             if not node.has_responded:
                 self.verify(node, timeout_s)
-            return self._send(node, method, request, timeout_s)
+            return self._send(node, method, request, timeout_s, metadata)
         except UnavailableError:
             node.has_responded = False
             self.fail_over(node.address)
@@ -166,7 +169,12 @@ class Transport:
         return Node(address, grpc.insecure_channel(address, _CHANNEL_OPTIONS))
 
     def _send(
-        self, node: Node, method: Method[R], request: Message, timeout_s: float
+        self,
+        node: Node,
+        method: Method[R],
+        request: Message,
+        timeout_s: float,
+        metadata: Metadata = (),
     ) -> tuple[R, grpc.Call]:
         body = request.SerializeToString()
         if len(body) > _MESSAGE_BYTES_MAX:
@@ -176,7 +184,7 @@ class Transport:
             stub: grpc.UnaryUnaryMultiCallable[bytes, R] = node.channel.unary_unary(
                 f"/highwater.v1.{method.name}", None, method.response.FromString
             )
-            response, call = stub.with_call(body, timeout_s, self.settings.headers())
+            response, call = stub.with_call(body, timeout_s, self.settings.headers() + metadata)
         except grpc.RpcError as failure:
             raise from_grpc(failure, node.address, writes=method.writes) from None
         except ValueError:

@@ -18,7 +18,7 @@ from ._async_client import AsyncClient
 from ._client import Client
 from ._events import adapter, check_type_name, type_name
 from ._health import WorkerHealth, to_health
-from ._jobs import Job, Outcome, Postpone, Reject, Retry
+from ._jobs import Job, Outcome, Postpone, Reject, Retry, unwrap_group
 from ._requests import QueueRequests
 from ._session import Session, log_fatal, logger
 from ._threads import Pool, in_thread, submit
@@ -86,7 +86,7 @@ class _BaseWorker(ABC):
         self._unhandled = _Handler(
             self._fail_unhandled, lambda job: job, False, False, self._time_limit_s
         )
-        self._chain: tuple[Callable[..., Any], ...] = ()
+        self._chain = _middleware.Chain()
         self._has_run = False
         self._start_error: Exception | None = None
 
@@ -169,7 +169,7 @@ class _BaseWorker(ABC):
         if not _accepts(middleware, 2):
             raise TypeError("middleware must take (job, call_next)")
         _middleware.check_kind(middleware, is_async=is_async)
-        self._chain += (middleware,)
+        self._chain.middleware += (middleware,)
 
     def _find(self, job: Job) -> _Handler:
         return self._handlers.get(job.type) or self._handlers.get(None) or self._unhandled
@@ -213,15 +213,19 @@ class _BaseWorker(ABC):
         try:
             with _trace.within(job.header("traceparent"), job.header("tracestate")):
                 yield
-        except Postpone as postpone:
-            outcome = Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=postpone.delay_ms)
         except BaseException as error:  # noqa: BLE001 - even sys.exit() only fails the job
-            # This stands if the exception cannot be converted to text.
-            outcome = Outcome(pb.SETTLE_ACTION_RETRY, type(error).__name__)
-            if not self._session.has_timed_out(job):
-                with suppress(Exception):
-                    outcome = self._failure(job, error)
+            outcome = self._outcome_of(job, error)
         self._session.finish(job, outcome)
+
+    def _outcome_of(self, job: Job, error: BaseException) -> Outcome:
+        with suppress(Exception):
+            error = unwrap_group(error)
+            if isinstance(error, Postpone):
+                return Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=error.delay_ms)
+            if not self._session.has_timed_out(job):
+                return self._failure(job, error)
+        # The job has timed out, or the exception cannot be converted to text.
+        return Outcome(pb.SETTLE_ACTION_RETRY, type(error).__name__)
 
     def _failure(self, job: Job, error: BaseException) -> Outcome:
         is_deliberate = isinstance(error, Retry | Reject)
@@ -254,7 +258,8 @@ class Worker(_BaseWorker):
         """Wraps every job in `middleware(job, call_next)`. The first one registered is outermost.
 
         `call_next()` decodes the event, runs the handler, and raises their exceptions. Returning
-        without calling it acknowledges the job. An exception can be replaced, but not suppressed.
+        without calling it acknowledges the job, unless the result is a function or a generator. An
+        exception can be replaced, but not suppressed.
         """
         self._use(middleware, is_async=False)
         return middleware
@@ -277,11 +282,14 @@ class Worker(_BaseWorker):
 
     def _handle(self, job: Job) -> None:
         with self._settling(job):
-            _middleware.call(self._chain, job, partial(self._call, self._begin(job), job))
+            handler = self._begin(job)
+            self._chain.call(job, partial(self._call, handler, job), handler.time_limit_s)
 
     def _call(self, handler: _Handler, job: Job) -> None:
-        if inspect.isawaitable(handler(job)):
+        result = handler(job)
+        if inspect.isawaitable(result):
             raise TypeError("the handler returned an awaitable, which needs AsyncWorker")
+        _reject_generator(result)
 
 
 class AsyncWorker(_BaseWorker):
@@ -331,7 +339,7 @@ class AsyncWorker(_BaseWorker):
             if limit_s := handler.time_limit_s:
                 timer = self._loop.call_later(limit_s, self._cancel, job, asyncio.current_task())
             try:
-                await _middleware.call_async(self._chain, job, partial(self._call, handler, job))
+                await self._chain.call_async(job, partial(self._call, handler, job), limit_s)
             finally:
                 if timer:
                     timer.cancel()
@@ -339,7 +347,8 @@ class AsyncWorker(_BaseWorker):
     async def _call(self, handler: _Handler, job: Job) -> None:
         result = handler(job) if handler.is_async else await self._call_in_thread(handler, job)
         if inspect.isawaitable(result):
-            await result
+            result = await _middleware.await_fully(result)
+        _reject_generator(result)
 
     async def _call_in_thread(self, handler: _Handler, job: Job) -> object:
         thread = submit(self._pool, partial(handler, job))
@@ -356,6 +365,12 @@ class AsyncWorker(_BaseWorker):
         assert task
         self._session.time_out(job)
         task.cancel()
+
+
+def _reject_generator(result: object) -> None:
+    """Fails the job of a generator function that a decorator or a lambda has hidden."""
+    if _middleware.is_generator(result):
+        raise TypeError("the handler returned a generator, whose body does not run")
 
 
 def _to_time_limit_s(time_limit: Duration | None) -> float | None:

@@ -132,6 +132,12 @@ impl Filter {
         parse::filter(text, Dialect::Search)
     }
 
+    /// Like [`Self::parse`], but rejects wildcards and contradictions, which would match nothing.
+    #[doc(hidden)]
+    pub fn parse_for_stream(text: &str) -> Result<Self, FilterError> {
+        parse::filter(text, Dialect::Stream)
+    }
+
     /// Whether the filter has no terms, and so matches every record.
     pub fn is_empty(&self) -> bool {
         self.alternatives.is_empty()

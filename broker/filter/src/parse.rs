@@ -48,6 +48,8 @@ fn fail<T>(why: impl Into<String>) -> Result<T, FilterError> {
 #[derive(Clone, Copy)]
 pub(super) enum Dialect {
     Search,
+    /// A search of future events, where a mistake would only show as silence.
+    Stream,
     /// Only comparisons of the key and of headers.
     Delivery,
 }
@@ -69,7 +71,7 @@ fn alternatives(
     term_start: &mut usize,
 ) -> Result<Vec<Vec<Term>>, FilterError> {
     let bytes_max = match dialect {
-        Dialect::Search => FILTER_BYTES_MAX,
+        Dialect::Search | Dialect::Stream => FILTER_BYTES_MAX,
         Dialect::Delivery => DELIVERY_FILTER_BYTES_MAX,
     };
     if text.len() > bytes_max {
@@ -104,6 +106,7 @@ fn alternatives(
             _ => {
                 terms.push(match dialect {
                     Dialect::Search => parser.term()?,
+                    Dialect::Stream => parser.stream_term(&terms)?,
                     Dialect::Delivery => parser.delivery_term(&terms)?,
                 });
                 open_keyword = None;
@@ -195,9 +198,17 @@ impl<'a> Parser<'a> {
         Ok(Term { scope: Scope::Anywhere, test })
     }
 
-    /// Parses a term of [`Dialect::Delivery`]. A misunderstood one would lose jobs unnoticed, so
-    /// this also rejects the wildcards and lists of other brokers, and a term that contradicts the
-    /// `earlier` ones of its alternative.
+    /// Parses a term of [`Dialect::Stream`].
+    fn stream_term(&mut self, earlier: &[Term]) -> Result<Term, FilterError> {
+        let start = *self;
+        let term = self.term()?;
+        if term.scope != Scope::Anywhere {
+            self.check_can_match(start, &term, earlier)?;
+        }
+        Ok(term)
+    }
+
+    /// Parses a term of [`Dialect::Delivery`].
     fn delivery_term(&mut self, earlier: &[Term]) -> Result<Term, FilterError> {
         let start = *self;
         if self.rest.starts_with('(') {
@@ -211,15 +222,33 @@ impl<'a> Parser<'a> {
                 start.peek_word()
             ));
         };
+        self.check_can_match(start, &term, earlier)?;
+        Ok(term)
+    }
+
+    /// Checks the comparison that was parsed from `start` on. A misunderstood one would lose events
+    /// unnoticed, so this rejects the wildcards and lists of other brokers, and a term that
+    /// contradicts the `earlier` ones of its alternative.
+    fn check_can_match(
+        &self,
+        start: Self,
+        term: &Term,
+        earlier: &[Term],
+    ) -> Result<(), FilterError> {
         let source = &start.rest[..start.rest.len() - self.rest.len()];
         let is_quoted = source.ends_with(DOUBLE_QUOTES) || source.ends_with(SINGLE_QUOTES);
-        if looks_like_pattern(source) && !is_quoted {
+        // A path has its own wildcards.
+        let operand = match term.scope {
+            Scope::Key | Scope::Header(_) => source,
+            _ => source.find(['=', '~']).map_or("", |at| &source[at..]),
+        };
+        if looks_like_pattern(operand) && !is_quoted {
             return fail(format!(
                 "{source}: wildcards and lists are not supported: use ~ (contains) or OR, or put \
                  the value in quotes"
             ));
         }
-        if let Some(value) = required_value(&term)
+        if let Some(value) = required_value(term)
             && earlier
                 .iter()
                 .filter(|it| it.scope == term.scope)
@@ -230,7 +259,7 @@ impl<'a> Parser<'a> {
                 "{source}: an event has one key and one type, so put OR between the alternatives"
             ));
         }
-        Ok(term)
+        Ok(())
     }
 
     /// Parses `FIELD OPERATOR OPERAND`, if a field is next.
@@ -413,11 +442,13 @@ fn looks_like_pattern(term: &str) -> bool {
         || term.split(['.', '/', '=', '~']).any(|segment| matches!(segment.trim(), "#" | "+"))
 }
 
-/// Returns the only key or type that a term accepts. Other headers can have several values.
+/// Returns the only key or type that a term accepts. Other fields can have several values.
 fn required_value(term: &Term) -> Option<&str> {
     match (&term.scope, &term.test) {
         (Scope::Header(name), _) if name != TYPE_HEADER => None,
-        (_, Test::Compares(Comparison::Equal, operand)) => Some(operand.text.as_str()),
+        (Scope::Key | Scope::Header(_), Test::Compares(Comparison::Equal, operand)) => {
+            Some(operand.text.as_str())
+        }
         _ => None,
     }
 }

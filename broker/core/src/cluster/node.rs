@@ -103,6 +103,12 @@ impl Node {
         &self.inner.replicas.engine
     }
 
+    /// Returns the decompressor that all replicas and listeners share.
+    #[doc(hidden)]
+    pub fn decompressor(&self) -> Arc<crate::budget::Decompressor> {
+        self.engine().decompressor()
+    }
+
     /// Returns the cluster time for a decision that cannot be undone. Fails if that has to wait.
     #[doc(hidden)]
     pub fn trusted_time_ms(&self) -> Result<i64, BrokerError> {

@@ -516,6 +516,10 @@ impl Engine {
         self.inner.downloader.get().map(|downloader| downloader.store())
     }
 
+    pub(crate) fn decompressor(&self) -> Arc<Decompressor> {
+        Arc::clone(&self.inner.decompressor)
+    }
+
     /// Makes the compactor ask for a partition's current settings before each pass.
     pub(crate) fn settings_requests(&self) -> tokio::sync::mpsc::Receiver<SettingsRequest> {
         self.inner.settings_source.connect()

@@ -15,7 +15,7 @@ use super::calls::ResponseFuture;
 use crate::net::{Connection, RequestAdmission};
 
 /// The size of a message's prefix: the compression flag and the length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 
 /// Runs `call` with a body that reads a large message only once it is admitted.
 pub(super) fn admit(

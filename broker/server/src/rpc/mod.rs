@@ -14,7 +14,9 @@ mod consume;
 mod dry_run;
 mod groups;
 mod guard;
+mod gzip;
 mod health;
+mod http2_stream;
 mod inspection;
 mod large_messages;
 mod listener_context;
@@ -271,6 +273,8 @@ impl Servers {
             methods: Arc::clone(&methods),
         };
         let handler = with_reflection(calls.into_handler(Routes::new(health)));
+        let decompressor = self.service.internals_for_node().node.decompressor();
+        let handler = gzip::with_gzip(decompressor, self.service.tasks.clone(), handler);
         let handler = with_authentication(context, Arc::clone(&methods), handler);
         ClientServices { handler: observer.instrument(handler), methods }
     }

@@ -1,26 +1,38 @@
 //! Serves HTTP/2 on accepted sockets, with its limits, unary deadlines and graceful shutdown.
 //!
-//! tonic's server is not used because its executor cannot be replaced: see
-//! [`RepollOnce`](highwater_transport::tasks::RepollOnce).
+//! It uses h2 directly. tonic's server has an executor that cannot be replaced (see
+//! [`RepollOnce`](highwater_transport::tasks::RepollOnce)), and hyper's does not expose h2's budget
+//! for small frames.
 
 use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::FutureExt;
+use h2::server::Builder;
+use h2::{Ping, PingPong, Reason};
 use http::{Request, Response};
-use hyper::body::Incoming;
-use hyper::server::conn::http2::Builder;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::rt::Executor;
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
 
 use super::calls::{CallHandler, Calls};
+use super::http2_stream::{RequestBody, respond};
 use super::listener_context::deadline;
 use super::silence::{PING_INTERVAL, PING_TIMEOUT, SilenceTimer, TimedSocket};
 use super::{FRAME_BYTES_MAX, HEADER_BYTES_MAX, Http2Limits};
 use crate::env::Tasks;
-use crate::net::{ConnectionStream, Socket, run_http, serve_each, wait_until_set};
+use crate::net::{ConnectionStream, Socket, serve_each, wait_until_set};
+
+/// h2 charges each unread frame that is smaller than 256 bytes the difference, and closes the
+/// connection once a budget is used up. With this multiple of a stream's window, flow control stops
+/// a client first, unless its frames are smaller than 29 bytes on average.
+const SMALL_FRAME_BUDGET_FACTOR: usize = 8;
+/// How much of a response may wait for the socket.
+const SEND_BUFFER_BYTES_MAX: usize = 400 << 10;
 
 /// Serves connections until `closing` is set, then stops accepting and lets open calls finish.
 /// Dropping the future closes them immediately. `handler_for` builds each connection's handler.
@@ -31,11 +43,10 @@ pub(super) async fn serve<I: Send + 'static>(
     tasks: Tasks,
     closing: watch::Receiver<bool>,
 ) {
-    let http2 = settings(limits, tasks);
     let shutdown = closing.clone();
     let serve = |(info, socket): (I, Socket)| {
         let handler = handler_for(info, &socket);
-        serve_one(&http2, socket, handler, shutdown.clone())
+        serve_one(limits, tasks.clone(), socket, handler, shutdown.clone())
     };
     serve_each(sockets, closing, serve).await;
 }
@@ -47,39 +58,78 @@ pub(crate) fn serve_http2(
     tasks: Tasks,
     closing: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> {
-    let http2 = settings(Http2Limits::MONITORING, tasks);
-    serve_one(&http2, socket, Calls::new(0).into_handler(routes.into()), closing)
+    let handler = Calls::new(0).into_handler(routes.into());
+    serve_one(Http2Limits::MONITORING, tasks, socket, handler, closing)
 }
 
-fn settings(limits: Http2Limits, tasks: Tasks) -> Builder<Tasks> {
-    let mut http2 = Builder::new(tasks);
+fn settings(limits: Http2Limits) -> Builder {
+    let mut http2 = Builder::new();
     http2
-        .timer(TokioTimer::new())
-        .initial_stream_window_size(limits.stream_window_bytes)
+        .initial_window_size(limits.stream_window_bytes)
         .initial_connection_window_size(limits.connection_window_bytes)
+        .data_frame_budget(SMALL_FRAME_BUDGET_FACTOR * limits.stream_window_bytes as usize)
         .max_frame_size(FRAME_BYTES_MAX)
         .max_header_list_size(HEADER_BYTES_MAX)
         .max_concurrent_streams(limits.streams_max)
-        .max_pending_accept_reset_streams(limits.pending_resets_max)
-        .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT);
+        .max_send_buffer_size(SEND_BUFFER_BYTES_MAX);
+    if let Some(resets_max) = limits.pending_resets_max {
+        http2.max_pending_accept_reset_streams(resets_max);
+    }
     http2
 }
 
-fn serve_one(
-    http2: &Builder<Tasks>,
+async fn serve_one(
+    limits: Http2Limits,
+    tasks: Tasks,
     socket: Socket,
     handler: CallHandler,
     mut closing: watch::Receiver<bool>,
-) -> impl Future<Output = ()> + use<> {
-    let timer = SilenceTimer::default();
-    let socket = TimedSocket { socket, timer: timer.clone() };
-    let call = move |mut request: Request<Incoming>| {
-        request.extensions_mut().insert(timer.clone());
-        call_with_deadline(&handler, request.map(Body::new))
+) {
+    let (timer, has_input) = (SilenceTimer::default(), Arc::<AtomicBool>::default());
+    let socket = TimedSocket { socket, timer: timer.clone(), has_input: Arc::clone(&has_input) };
+    let served = async {
+        let mut connection = settings(limits).handshake(socket).await?;
+        let pings = connection.ping_pong().expect("the pings are taken once");
+        let mut is_silent = pin!(keep_alive(pings, &has_input).fuse());
+        let mut is_closing = pin!(wait_until_set(&mut closing).fuse());
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut is_closing => connection.graceful_shutdown(),
+                () = &mut is_silent => connection.abrupt_shutdown(Reason::NO_ERROR),
+                accepted = connection.accept() => {
+                    let Some((request, responder)) = accepted.transpose()? else { break };
+                    let (mut head, stream) = request.into_parts();
+                    head.extensions.insert(timer.clone());
+                    let (body, progress) = RequestBody::new(stream);
+                    let request = Request::from_parts(head, Body::new(body));
+                    let response = call_with_deadline(&handler, request);
+                    tasks.execute(respond(response, responder, progress));
+                }
+            }
+        }
+        Ok::<(), h2::Error>(())
     };
-    let shutdown = async move { wait_until_set(&mut closing).await };
-    run_http(http2.serve_connection(TokioIo::new(socket), service_fn(call)), shutdown)
+    if let Err(error) = served.await {
+        tracing::debug!(%error, "a connection closed with an error");
+    }
+}
+
+/// Pings the client regularly, and completes once it has sent nothing until a ping's timeout.
+async fn keep_alive(mut pings: PingPong, has_input: &AtomicBool) {
+    loop {
+        tokio::time::sleep(PING_INTERVAL).await;
+        let mut pong = pin!(pings.ping(Ping::opaque()));
+        loop {
+            has_input.store(false, Ordering::Relaxed);
+            match tokio::time::timeout(PING_TIMEOUT, &mut pong).await {
+                Ok(Ok(_)) => break,
+                // On a slow link, the acknowledgement waits behind the client's data.
+                Err(_) if has_input.load(Ordering::Relaxed) => {}
+                Ok(Err(_)) | Err(_) => return,
+            }
+        }
+    }
 }
 
 /// Runs a call under its deadline. For a stream, this covers only the response headers.
@@ -99,11 +149,37 @@ fn call_with_deadline(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use tonic::Code;
 
     use super::*;
+
+    #[tokio::test]
+    async fn unread_small_frames_may_fill_the_window() {
+        const FRAME: [u8; 60] = [0; 60];
+        let limits = Http2Limits::MONITORING;
+        let (near, far) = tokio::io::duplex(1 << 20);
+        let (server, client) = tokio::join!(
+            settings(limits).handshake::<_, bytes::Bytes>(near),
+            h2::client::handshake(far)
+        );
+        let (mut server, (mut client, connection)) = (server.unwrap(), client.unwrap());
+        let request = Request::post("http://node/").body(()).unwrap();
+        let (_response, mut stream) = client.send_request(request, false).unwrap();
+        let frames = limits.stream_window_bytes as usize / FRAME.len();
+        (1..=frames).for_each(|n| stream.send_data(FRAME[..].into(), n == frames).unwrap());
+        let received = async {
+            let (request, _responder) = server.accept().await.unwrap().unwrap();
+            let mut body = request.into_body();
+            while body.flow_control().used_capacity() < frames * FRAME.len() {
+                assert!(server.accept().now_or_never().is_none(), "the connection was closed");
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            () = received => {}
+            ended = connection => panic!("the connection ended: {ended:?}"),
+        }
+    }
 
     #[tokio::test]
     async fn hung_call_ends_at_its_deadline() {

@@ -1,6 +1,6 @@
 //! Distinguishes a client that closed its connection from one that stopped responding.
 //!
-//! hyper ends a connection's streams in the same way in both cases, so the socket's reads are
+//! h2 ends a connection's streams in the same way in both cases, so the socket's reads are
 //! observed instead.
 
 use std::io;
@@ -17,7 +17,7 @@ use super::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use crate::env::Clock;
 use crate::net::Socket;
 
-/// How long a server lets a connection be idle before it sends a ping. A subscriber's events return
+/// The interval between a server's pings. A subscriber's events return
 /// long before its connection is closed, so its silence must be noticed early.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(4);
 /// How long a server waits for the acknowledgement before it closes the connection.
@@ -87,6 +87,8 @@ impl SilenceTimer {
 pub(super) struct TimedSocket {
     pub(super) socket: Socket,
     pub(super) timer: SilenceTimer,
+    /// Set by each read.
+    pub(super) has_input: Arc<AtomicBool>,
 }
 
 impl AsyncRead for TimedSocket {
@@ -95,8 +97,9 @@ impl AsyncRead for TimedSocket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { socket, timer } = self.get_mut();
+        let Self { socket, timer, has_input } = self.get_mut();
         let read = ready!(Pin::new(socket).poll_read(context, buffer));
+        has_input.store(true, Ordering::Relaxed);
         timer.reset();
         Poll::Ready(read)
     }
@@ -108,7 +111,7 @@ impl AsyncWrite for TimedSocket {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let Self { socket, timer } = self.get_mut();
+        let Self { socket, timer, .. } = self.get_mut();
         timer.reset_on_error(Pin::new(socket).poll_write(context, bytes))
     }
 
@@ -117,7 +120,7 @@ impl AsyncWrite for TimedSocket {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Self { socket, timer } = self.get_mut();
+        let Self { socket, timer, .. } = self.get_mut();
         timer.reset_on_error(Pin::new(socket).poll_write_vectored(context, parts))
     }
 
@@ -126,7 +129,7 @@ impl AsyncWrite for TimedSocket {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Self { socket, timer } = self.get_mut();
+        let Self { socket, timer, .. } = self.get_mut();
         timer.reset_on_error(Pin::new(socket).poll_flush(context))
     }
 

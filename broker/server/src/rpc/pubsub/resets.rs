@@ -1,7 +1,7 @@
 //! Distinguishes a stream that its client has half-closed from one that was reset.
 //!
-//! hyper reports a reset with NO_ERROR as the end of the body, and tonic does the same with CANCEL.
-//! A subscriber that has crashed behind a proxy would then seem to have finished its work.
+//! A reset with NO_ERROR or CANCEL ends a request's body without an error. A subscriber that has
+//! crashed behind a proxy would then seem to have finished its work.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

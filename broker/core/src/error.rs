@@ -278,7 +278,7 @@ pub enum BrokerError {
     /// The broker's own form of [`Self::Overloaded`] for a limit on what the cluster holds.
     /// Released functions never return it.
     #[doc(hidden)]
-    #[error("overloaded: {} is at its limit of {limit}", .kind.description())]
+    #[error("overloaded: {} is at its limit of {limit}{}", .kind.description(), .kind.advice())]
     Capacity {
         /// The limit that was reached.
         kind: CapacityLimit,

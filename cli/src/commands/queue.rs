@@ -187,7 +187,17 @@ async fn describe(session: &Session, name: &str) -> Result<(), Failure> {
             partition.held_by = backlog.and_then(|it| it.held_by).map(Into::into);
         }
     }
-    output::show(session.format(), &view, tables::description)
+    output::show(session.format(), &view, tables::description)?;
+    if view.partitions.iter().any(|partition| partition.counts.ready > Some(0)) {
+        // The description is complete without the finding, which older brokers lack.
+        let attention = session.with_timeout(&context, admin.attention()).await;
+        for finding in attention.iter().flat_map(|attention| &attention.findings) {
+            if finding.kind == "queue_stalled" && finding.name == name {
+                notice(&finding.text);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Lists the first `count` matches. The timeout applies to each page.

@@ -6645,7 +6645,9 @@ pub mod queue_service_client {
         /// stored before the response, and outlast any change of leader.
         ///
         /// With the response header `highwater-must-drain: true`, the only message may crash its worker.
-        /// A concurrent worker should finish its other messages first, and then run this one alone.
+        /// The worker should receive nothing more until it has settled that message, for at most one lock
+        /// or 30 s. A worker that holds other messages sends the metadata `highwater-busy: true`, and then
+        /// never gets that header, except from a broker before version 0.6.0.
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoRequest<super::QueueServiceReceiveRequest>,
@@ -6902,7 +6904,9 @@ pub mod queue_service_server {
         /// stored before the response, and outlast any change of leader.
         ///
         /// With the response header `highwater-must-drain: true`, the only message may crash its worker.
-        /// A concurrent worker should finish its other messages first, and then run this one alone.
+        /// The worker should receive nothing more until it has settled that message, for at most one lock
+        /// or 30 s. A worker that holds other messages sends the metadata `highwater-busy: true`, and then
+        /// never gets that header, except from a broker before version 0.6.0.
         async fn receive(
             &self,
             request: tonic::Request<super::QueueServiceReceiveRequest>,

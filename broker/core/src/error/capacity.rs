@@ -32,6 +32,14 @@ impl CapacityLimit {
         }
     }
 
+    /// Returns what follows the limit in the error's text.
+    pub(crate) fn advice(self) -> &'static str {
+        match self {
+            Self::TopicQueues => "; to give every instance all events, subscribe without a name",
+            _ => "",
+        }
+    }
+
     /// The error for a request that would exceed this limit, whose value is `limit`.
     pub fn exceeded(self, limit: String) -> BrokerError {
         BrokerError::Capacity { kind: self, limit }

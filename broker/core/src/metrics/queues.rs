@@ -38,6 +38,8 @@ pub struct QueueFigures {
     pub states: Vec<v1::QueuePartitionState>,
     /// The age of the oldest unfinished message; zero if there is none.
     pub oldest_age: Duration,
+    /// For how long messages have been ready without a delivery or an acknowledgement.
+    pub stalled_for: Duration,
 }
 
 /// The queue series.
@@ -83,7 +85,8 @@ impl QueueSeries {
         let [messages, failed, partitions] =
             [(); 3].map(|()| Family::<StateLabels, Gauge>::default());
         let filtered = Family::<QueueLabels, Gauge>::default();
-        let ages = Family::<QueueLabels, Gauge<f64, AtomicU64>>::default();
+        let [ages, stalls] =
+            [(); 2].map(|()| Family::<QueueLabels, Gauge<f64, AtomicU64>>::default());
         for (index, figures) in self.figures.lock().iter().enumerate() {
             let is_named = own.map_or(index < queues_max, |own| own.has_queue(&figures.queue));
             let name = if is_named { figures.queue.as_str() } else { OTHER };
@@ -112,6 +115,8 @@ impl QueueSeries {
             if is_named || (counts.ready > 0 && !is_paused) {
                 age.set(age.get().max(figures.oldest_age.as_secs_f64()));
             }
+            let stall = stalls.get_or_create(&QueueLabels { queue: queue() });
+            stall.set(stall.get().max(figures.stalled_for.as_secs_f64()));
         }
         registry.register(
             "queue_messages",
@@ -137,6 +142,12 @@ impl QueueSeries {
             "queue_oldest_message_seconds",
             "Age of the oldest unfinished event, by its timestamp; 0 if there is none",
             ages,
+        );
+        registry.register(
+            "queue_stalled_seconds",
+            "Time for which events have been ready without a delivery or an acknowledgement; 0 \
+             while the queue is paused",
+            stalls,
         );
     }
 }

@@ -50,9 +50,8 @@ pub enum Sequel {
     More,
     /// Nothing in this response, because of messages that may make a whole response fail.
     Respond,
-    /// Nothing until it is idle, because of a message that may crash it. It either holds that
-    /// message, or is to get it next.
-    Drain,
+    /// Nothing until it has settled the only message, which may crash it.
+    Alone,
 }
 
 /// Locked messages.
@@ -309,7 +308,7 @@ impl QueuePartition {
             self.leader.renew_lease().await?;
         }
         let deliver = |queue: &mut Queue| {
-            let messages = queue.deliver(worker, &collected.offsets);
+            let messages = queue.deliver(worker, &collected.offsets, sequel == Sequel::Alone);
             let is_storing = !worker.has_stream()
                 && messages.iter().any(|it| queue.is_storing_lock(it.receipt.offset));
             (messages, queue.definition().settings.lock, is_storing)
@@ -355,7 +354,7 @@ impl QueuePartition {
             {
                 Next::Read(offsets) => (offsets, Sequel::More),
                 Next::ReadSuspects(offsets) => (offsets, Sequel::Respond),
-                Next::ReadAlone(offset) => (vec![offset], Sequel::Drain),
+                Next::ReadAlone(offset) => (vec![offset], Sequel::Alone),
                 Next::Scan(offset) if self.scan(reader, offset).await? => continue,
                 // Messages that are already chosen do not wait for a search.
                 Next::Survey if from.is_none() && availability.is_response_empty => {
@@ -366,7 +365,6 @@ impl QueuePartition {
                     give_up_at = self.leader.now().monotonic + GAPS_WAIT_MAX;
                     continue;
                 }
-                Next::Drain => return Ok(Sequel::Drain),
                 Next::Respond => return Ok(Sequel::Respond),
                 Next::Nothing if from.is_none() && self.pass_gaps(give_up_at).await? => continue,
                 Next::Scan(_) | Next::Survey | Next::Nothing => break,

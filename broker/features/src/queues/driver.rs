@@ -59,7 +59,7 @@ pub(super) async fn run(leader: Arc<Leader>, previous: Option<Arc<Leader>>) {
     }
     let mut running = leader.running.lock();
     for resources in running.take().iter().flat_map(|running| running.resources.values()) {
-        leader.set_ready(resources, false);
+        leader.publish_supply(resources, None);
     }
     leader.progress.send_modify(|progress| progress.has_stopped = true);
     leader.shared.driver_stopped.notify_one();
@@ -224,7 +224,7 @@ impl<'a> Driver<'a> {
     fn update_resources(&self, running: &mut Running) {
         let (leader, ids) = (self.leader, running.machine.queue_ids());
         for (_, deleted) in running.resources.extract_if(.., |id, _| !ids.contains(id)) {
-            leader.set_ready(&deleted, false);
+            leader.publish_supply(&deleted, None);
         }
         for id in ids {
             running.resources.entry(id).or_insert_with(|| {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::machine::{LetterIndex, Machine, Queue, Worker};
+use super::machine::{Holding, LetterIndex, Machine, Queue, Worker};
 use super::reader::Reader;
 use super::{Dependencies, Readiness, Shared};
 use crate::cluster::{QueueId, TopicView};
@@ -177,16 +177,21 @@ impl Leader {
     }
 
     pub(super) fn publish_readiness(&self, running: &mut Running, id: QueueId) {
-        let is_ready = running.machine.queue(id).is_some_and(|queue| queue.is_ready());
         if let Some(resources) = running.resources.get(&id) {
-            self.set_ready(resources, is_ready);
+            self.publish_supply(resources, running.machine.queue(id).map(|queue| &*queue));
         }
     }
 
-    pub(super) fn set_ready(&self, resources: &Resources, is_ready: bool) {
-        resources.readiness.send_if_modified(|ready| match is_ready {
-            true => ready.insert(self.partition),
-            false => ready.remove(&self.partition),
+    /// Publishes what a queue has to deliver in this partition. `None` withdraws the partition.
+    pub(super) fn publish_supply(&self, resources: &Resources, queue: Option<&Queue>) {
+        let update = |partitions: &mut BTreeSet<u32>, is_member: bool| match is_member {
+            true => partitions.insert(self.partition),
+            false => partitions.remove(&self.partition),
+        };
+        let is_ready = queue.is_some_and(Queue::is_ready);
+        let has_suspects = queue.is_some_and(Queue::has_crash_suspects);
+        resources.readiness.send_if_modified(|supply| {
+            update(&mut supply.ready, is_ready) | update(&mut supply.crash_suspects, has_suspects)
         });
     }
 
@@ -264,11 +269,9 @@ impl Leader {
         }
     }
 
-    pub(super) fn has_locks_of(&self, id: QueueId, worker: &Worker) -> bool {
-        let has_locks = |running: &mut Running| {
-            running.machine.queue(id).is_some_and(|queue| queue.has_locks_of(worker))
-        };
-        matches!(self.with_running(has_locks), Ok(Some(true)))
+    pub(super) fn holding_of(&self, id: QueueId, worker: &Worker) -> Option<Holding> {
+        let holding = |running: &mut Running| Some(running.machine.queue(id)?.holding_of(worker));
+        self.with_running(holding).ok()??
     }
 
     pub(super) async fn prepare_to_stop(&self) {

@@ -25,6 +25,7 @@ mod mirrored;
 #[cfg(test)]
 mod model_tests;
 mod operator;
+mod progress;
 mod purge;
 mod queue;
 mod reservation;
@@ -51,9 +52,11 @@ pub(super) use self::exclude::SurveyRequest;
 use self::hand_off::HandOff;
 pub(super) use self::letter_index::LetterIndex;
 pub use self::messages::{
-    Action, Availability, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
+    Action, Availability, Disconnect, Holding, NAME_BYTES_MAX as WORKER_NAME_BYTES_MAX, Outcome,
+    Receipt, Selection, Settlement, Worker,
 };
 pub(super) use self::operator::Reopening;
+pub use self::progress::Stall;
 pub(super) use self::purge::Purged;
 pub(super) use self::queue::Queue;
 pub(super) use self::survey::{Exclusion, Exclusions};

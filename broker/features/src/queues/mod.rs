@@ -36,7 +36,8 @@ pub use self::letter_topic::{
     create_dead_letter_topic, dead_letter_topic_config, missing_retention,
 };
 pub use self::machine::{
-    Action, Availability, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
+    Action, Availability, Disconnect, Holding, Outcome, Receipt, Selection, Settlement, Stall,
+    WORKER_NAME_BYTES_MAX, Worker,
 };
 pub use self::partition::QueuePartition;
 pub use self::pending_locks::PendingLocks;
@@ -64,8 +65,16 @@ pub struct Dependencies {
     pub metrics: Arc<Metrics>,
 }
 
-/// Announces the partitions of a queue that have ready messages.
-type Readiness = watch::Sender<BTreeSet<u32>>;
+/// What the partitions of a queue on this node have to deliver.
+#[derive(Debug, Default)]
+pub struct Supply {
+    /// The partitions with ready messages.
+    pub ready: BTreeSet<u32>,
+    /// Those with a message that may crash its worker, whether that is ready or locked.
+    pub crash_suspects: BTreeSet<u32>,
+}
+
+type Readiness = watch::Sender<Supply>;
 
 /// What a node's drivers share.
 struct Shared {
@@ -111,16 +120,17 @@ impl Queues {
         Ok(QueuePartition { leader, id: queue.id, metadata_index: view.metadata_index })
     }
 
-    /// Returns a receiver of the partitions on this node in which a queue has ready messages. It
-    /// counts as a connected worker.
-    pub fn watch_ready(&self, queue: QueueId) -> watch::Receiver<BTreeSet<u32>> {
+    /// Returns a receiver of what a queue has to deliver on this node. It counts as a connected
+    /// worker.
+    pub fn watch_ready(&self, queue: QueueId) -> watch::Receiver<Supply> {
         self.shared.readiness(queue).subscribe()
     }
 
-    /// Returns whether a worker holds a message of a queue on this node. It visits every lock.
-    pub fn has_locks_of(&self, queue: QueueId, worker: &Worker) -> bool {
+    /// Returns what a worker holds of a queue on this node. It visits every lock.
+    pub fn holding_of(&self, queue: QueueId, worker: &Worker) -> Holding {
         let leaders: Vec<_> = self.leaders.lock().values().cloned().collect();
-        leaders.iter().any(|leader| leader.has_locks_of(queue, worker))
+        let holdings = leaders.iter().filter_map(|leader| leader.holding_of(queue, worker));
+        holdings.max().unwrap_or(Holding::Nothing)
     }
 
     /// Reports that a worker is gone from all of a queue's partitions on this node.

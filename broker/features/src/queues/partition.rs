@@ -12,7 +12,7 @@ use highwater_wire::internal::count_messages::Selection;
 use highwater_wire::v1;
 
 use super::leader::{Called, Leader, Resources};
-use super::machine::{Action, Outcome, Purged, Queue, Settlement, Worker};
+use super::machine::{Action, Outcome, Purged, Queue, Settlement, Stall, Worker};
 use super::surveyor::{count_messages, survey_while};
 use crate::cluster::QueueId;
 use crate::error::BrokerError;
@@ -239,6 +239,10 @@ impl QueuePartition {
     /// this excludes those that a seek or a skip has finished.
     pub async fn handled(&self) -> Result<u64, BrokerError> {
         self.call(|queue| queue.handled()).await
+    }
+
+    pub async fn stall(&self) -> Result<Stall, BrokerError> {
+        self.call(Queue::stall).await
     }
 
     /// Returns which messages are finished.

@@ -14,6 +14,8 @@ use crate::service::QueueService;
 
 /// Stands in for `WorkDelivery.must_drain` in the response to Receive, which cannot gain a field.
 const MUST_DRAIN_HEADER: &str = "highwater-must-drain";
+/// The metadata by which a worker states that it holds messages.
+const BUSY_HEADER: &str = "highwater-busy";
 
 /// Registers a method whose handler only passes the caller and the request to the service.
 macro_rules! forward {
@@ -106,7 +108,8 @@ async fn receive(
     request: Request<v1::QueueServiceReceiveRequest>,
 ) -> Result<Response<v1::QueueServiceReceiveResponse>, Status> {
     let caller = caller_of(&request)?;
-    let received = context.service.queues().receive(&caller, request.into_inner()).await;
+    let is_busy = request.metadata().get(BUSY_HEADER).is_some_and(|value| value == "true");
+    let received = context.service.queues().receive(&caller, request.into_inner(), is_busy).await;
     let (received, memory) = received.map_err(|error| context.status(&error))?;
     let mut response = response_memory::response(received.response, memory);
     if received.must_drain {

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
+use highwater_wire::internal::LinkRequest;
+use highwater_wire::internal::link_request::Message as Request;
 use highwater_wire::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
-use v1::work_request::Message as Request;
 use v1::work_response::Message as Response;
 
 use super::calls::ResponseStream;
@@ -25,14 +26,14 @@ use crate::service::{SettleFailure, WorkEvent, WorkSession};
 const QUEUED_MAX: usize = 2;
 
 /// The requests of a stream, from a connection or from a subscription on this node.
-pub(super) type Requests = dyn Stream<Item = Result<v1::WorkRequest, Status>> + Send + Unpin;
+pub(super) type Requests = dyn Stream<Item = Result<LinkRequest, Status>> + Send + Unpin;
 /// A response with its memory, or the status that ends the stream.
 pub(super) type Outbound = Result<(v1::WorkResponse, Reservation), Status>;
 
 /// Starts the task of a stream.
 pub(super) async fn serve(
     context: ListenerContext,
-    request: tonic::Request<Streaming<v1::WorkRequest>>,
+    request: tonic::Request<Streaming<LinkRequest>>,
 ) -> Result<tonic::Response<ResponseStream<v1::WorkResponse>>, Status> {
     let (caller, time_left) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
     let guard = context.service.metrics.stream_opened("work");
@@ -102,9 +103,11 @@ impl Client {
     async fn run(
         &self,
         caller: Principal,
-        mut inbound: Streaming<v1::WorkRequest>,
+        inbound: Streaming<LinkRequest>,
         slot: &mut Option<WorkSession>,
     ) -> Result<(), Status> {
+        // A `WorkRequest` is encoded as a `LinkRequest` without the part that only nodes may set.
+        let mut inbound = inbound.map_ok(|request| LinkRequest { subscriber: 0, ..request });
         let Some(open) = self.read_open(&mut inbound).await? else { return Ok(()) };
         let caller = with_client_info(caller, open.client.as_ref());
         let session =
@@ -119,7 +122,7 @@ impl Client {
         inbound: &mut Requests,
     ) -> Result<Option<v1::WorkOpen>, Status> {
         match inbound.next().await.transpose()? {
-            Some(v1::WorkRequest { message: Some(Request::Open(open)) }) => Ok(Some(open)),
+            Some(LinkRequest { message: Some(Request::Open(open)), .. }) => Ok(Some(open)),
             Some(_) => Err(self.invalid("must be the first message")),
             None => Ok(None),
         }
@@ -138,15 +141,18 @@ impl Client {
                 // Steps come first, so that a pull is attempted before the next one ends it.
                 biased;
                 due = session.due() => session.advance(due).await,
-                request = inbound.next(), if has_capacity => match request.transpose()?.map(|it| it.message) {
-                    Some(Some(Request::Pull(pull))) => session.pull(&pull),
-                    Some(Some(Request::Settle(settle))) => session.settle(settle),
-                    Some(Some(Request::Close(_))) => break session.release_on_end(),
-                    Some(Some(Request::Open(_))) => return Err(self.invalid("was sent twice")),
-                    // Unknown messages from newer clients are ignored.
-                    Some(None) => Ok(()),
-                    None => break,
-                },
+                request = inbound.next(), if has_capacity => {
+                    let Some(request) = request.transpose()? else { break };
+                    let subscriber = request.subscriber();
+                    match request.message {
+                        Some(Request::Pull(pull)) => session.pull(&pull, subscriber),
+                        Some(Request::Settle(settle)) => session.settle(settle, subscriber),
+                        Some(Request::Close(_)) => break session.release_on_end(),
+                        Some(Request::Open(_)) => return Err(self.invalid("was sent twice")),
+                        // Unknown messages from newer clients are ignored.
+                        None => Ok(()),
+                    }
+                }
             };
             outcome.map_err(|error| self.status(error))?;
         }

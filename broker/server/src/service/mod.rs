@@ -26,6 +26,7 @@ mod groups;
 mod inspection;
 mod invalidation;
 mod isolation;
+mod leader_watch;
 mod mirrors;
 mod monitoring;
 mod offsets;

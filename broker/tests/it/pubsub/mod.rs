@@ -2,6 +2,7 @@
 
 mod definition;
 mod features;
+mod gzip;
 mod named;
 mod publish;
 mod unnamed;

@@ -116,7 +116,11 @@ async fn clean_shutdown_of_a_leader_or_of_the_streams_node_costs_no_delivery() {
     nodes.run_all().await;
     let ((), ended) = tokio::join!(nodes.stop(0), end(&mut subscriber));
     assert_eq!(ended.unwrap_err().code(), Code::Unavailable);
-    let again = subscribe(&mut stub_at(&nodes, 1).await, 0).await.receive(20).await;
+    // The locks have outlasted the node, so even this outcome applies.
+    let mut subscriber = subscribe(&mut stub_at(&nodes, 1).await, 0).await;
+    subscriber.settle(&others, Outcome::Postpone);
+    let again = subscriber.receive(20).await;
+    assert_eq!(subscriber.lost, [""; 0]);
     assert_eq!((positions(&again), attempts(&again)), (positions(&others), [1].into()));
 }
 
@@ -253,4 +257,77 @@ async fn idle_streams_get_empty_responses_and_an_unnamed_one_outlives_a_half_clo
     assert!(idle.deliveries.is_empty() && !idle.cursor.is_empty());
     publish(&mut stub, TOPIC, vec![event(None, "b")]).await;
     assert_eq!(positions(&unnamed.receive(1).await), [(0, 1)].into());
+}
+
+async fn subscribe_with_deadline(stub: &mut Stub, ack_deadline_ms: u32) -> Subscriber {
+    let mut open = subscription(0);
+    (open.ack_deadline_ms, open.client_name) = (ack_deadline_ms, "pod-7".into());
+    Subscriber::open(stub, open).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unsettled_event_returns_at_its_deadline_until_it_is_exhausted() {
+    let (broker, mut stub) = start_node(&[("max_deliveries", "3")], &["a"]).await;
+    let queue = Queue::new(&broker.clients());
+    let mut subscriber = subscribe_with_deadline(&mut stub, 100).await;
+    let deliveries = subscriber.receive(3).await;
+    assert_eq!(attempts(&deliveries), [1, 2, 3].into());
+    assert!(subscriber.lost.contains(&deliveries[0].receipt));
+    queue.until_counts(|counts| counts.dead_lettered == 1).await;
+    assert_eq!(queue.get().await.unwrap().workers[0].name, "pod-7");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn extension_sets_the_deadline_and_closing_counts_a_failure() {
+    let (_broker, mut stub) = start_node(&[], &["shortened", "held"]).await;
+    let mut subscriber = subscribe_with_deadline(&mut stub, 3_600_000).await;
+    let held = subscriber.receive(2).await;
+    let (mut request, mut extension) = <(SubscribeRequest, Settlement)>::default();
+    (extension.receipt, extension.delay_ms) = (held[0].receipt.clone(), 1);
+    extension.set_outcome(Outcome::Extend);
+    request.settlements.push(extension);
+    subscriber.send(request);
+    reports(&mut subscriber, 1).await;
+    assert_eq!(subscriber.lost, [held[0].receipt.as_str()]);
+
+    subscriber.close_sending();
+    end(&mut subscriber).await.unwrap();
+    let again = subscribe(&mut stub, 0).await.receive(2).await;
+    assert!(again.iter().all(|delivery| delivery.attempt > 1), "{again:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_settings_apply_to_a_new_subscription_and_must_match_an_existing_one() {
+    let (_broker, mut stub) = start_node(&[], &["a"]).await;
+    let mut request = open(TOPIC, "billing", "");
+    (request.max_deliveries, request.backoff_ms) = (4, 250);
+    request.dead_letter_topic = "failed".into();
+    let first = Subscriber::open(&mut stub, request.clone()).await.unwrap().confirmation;
+    let second =
+        Subscriber::open(&mut stub, open(TOPIC, "billing", "")).await.unwrap().confirmation;
+    assert_eq!((first.created, second.created, &first.open), (true, false, &second.open));
+    let Open { max_deliveries, backoff_ms, backoff_max_ms, dead_letter_topic, .. } =
+        second.open.unwrap();
+    assert_eq!((max_deliveries, backoff_ms, backoff_max_ms), (4, 250, 600_000));
+    assert_eq!(dead_letter_topic, "failed");
+
+    request.max_deliveries = 5;
+    let mismatch = Subscriber::open(&mut stub, request.clone()).await.unwrap_err();
+    assert!(mismatch.message().contains("its max_deliveries is 4, not 5"), "{mismatch}");
+    request.subscription.clear();
+    let unnamed = Subscriber::open(&mut stub, request).await.unwrap_err();
+    assert_eq!(unnamed.code(), Code::InvalidArgument);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_kinds_of_stream_reject_a_filter_that_can_match_nothing() {
+    let (_broker, mut stub) = start_node(&[], &["a"]).await;
+    for filter in ["type=order.*", "type=order.>", "key=a key=b", "json.kind=order.*"] {
+        for name in ["", "billing"] {
+            let mut request = open(TOPIC, name, "");
+            request.filter = filter.into();
+            let status = Subscriber::open(&mut stub, request).await.unwrap_err();
+            assert_eq!(status.code(), Code::InvalidArgument, "{filter}");
+        }
+    }
 }

@@ -1715,6 +1715,35 @@ pub struct MirroredLetters {
     #[prost(uint64, repeated, tag = "4")]
     pub closed: ::prost::alloc::vec::Vec<u64>,
 }
+/// A WorkRequest with the state of the subscriber. Nodes before 0.6.0 read it as a WorkRequest.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LinkRequest {
+    /// Changes the meaning of a pull or a settlement.
+    #[prost(enumeration = "SubscriberState", tag = "5")]
+    pub subscriber: i32,
+    /// The message type.
+    #[prost(oneof = "link_request::Message", tags = "1, 2, 3, 4")]
+    pub message: ::core::option::Option<link_request::Message>,
+}
+/// Nested message and enum types in `LinkRequest`.
+pub mod link_request {
+    /// The message type.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        /// Sent first, exactly once.
+        #[prost(message, tag = "1")]
+        Open(super::super::super::v1::WorkOpen),
+        /// Requests messages.
+        #[prost(message, tag = "2")]
+        Pull(super::super::super::v1::WorkPull),
+        /// Settles or extends messages.
+        #[prost(message, tag = "3")]
+        Settle(super::super::super::v1::WorkSettle),
+        /// Sent last, for a clean shutdown.
+        #[prost(message, tag = "4")]
+        Close(super::super::super::v1::WorkClose),
+    }
+}
 /// A queue's definition.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueImage {
@@ -1949,6 +1978,9 @@ pub struct AcquireMessages {
     /// Whether the worker has no messages from other nodes.
     #[prost(bool, tag = "4")]
     pub is_idle: bool,
+    /// Whether it holds messages of earlier requests.
+    #[prost(bool, tag = "5")]
+    pub is_busy: bool,
 }
 /// Finishes a partition's ready, delayed and stuck messages.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2077,6 +2109,13 @@ pub struct DescribedQueue {
     /// The messages that workers have acknowledged to the current leader, by partition.
     #[prost(btree_map = "uint32, uint64", tag = "4")]
     pub handled: ::prost::alloc::collections::BTreeMap<u32, u64>,
+    /// The longest that one of those partitions has had ready messages without progress, which is a
+    /// delivery or an acknowledgement.
+    #[prost(uint64, tag = "5")]
+    pub waiting_ms: u64,
+    /// The time since any of them made progress. 0 from older nodes.
+    #[prost(uint64, tag = "6")]
+    pub idle_ms: u64,
 }
 /// One partition's part of a step on dead letters.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2126,6 +2165,40 @@ pub struct LetterCursor {
     /// Whether this is that round, in which a full partition is an error.
     #[prost(bool, tag = "6")]
     pub is_second_round: bool,
+}
+/// Why a subscription's node acts in place of its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SubscriberState {
+    /// It does not.
+    Unspecified = 0,
+    /// The client has missed a deadline. A pull gets only what no other worker takes, and a retry
+    /// counts a lost worker.
+    Unresponsive = 1,
+    /// The node ends the stream. A release keeps the lock for its delay, for the client's next stream.
+    Reconnecting = 2,
+}
+impl SubscriberState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SUBSCRIBER_STATE_UNSPECIFIED",
+            Self::Unresponsive => "SUBSCRIBER_STATE_UNRESPONSIVE",
+            Self::Reconnecting => "SUBSCRIBER_STATE_RECONNECTING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SUBSCRIBER_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SUBSCRIBER_STATE_UNRESPONSIVE" => Some(Self::Unresponsive),
+            "SUBSCRIBER_STATE_RECONNECTING" => Some(Self::Reconnecting),
+            _ => None,
+        }
+    }
 }
 /// Requests the state of the metadata group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -84,7 +84,8 @@ pub struct SubscribeRequest {
     /// Set in the first request, which must arrive within 10 s, and in no other.
     #[prost(message, optional, tag = "1")]
     pub open: ::core::option::Option<Open>,
-    /// At most 10,000, and only on a named stream. Each is reported in `settled` or in `lost`.
+    /// At most 10,000, and only on a named stream. Each is reported in `settled` or in `lost`, except
+    /// an extension that succeeds.
     #[prost(message, repeated, tag = "2")]
     pub settlements: ::prost::alloc::vec::Vec<Settlement>,
 }
@@ -118,6 +119,33 @@ pub struct Open {
     /// Only with a name: the most unsettled events, up to 10,000. 0 means 100.
     #[prost(uint32, tag = "6")]
     pub in_flight_max: u32,
+    /// Only with a name: an event that stays unsettled this long after it was sent counts a failure,
+    /// is reported in `lost`, and returns. From 100 ms to 12 hours; 0 means no deadline. Set it if a
+    /// proxy may be in between, because a proxy hides a frozen or crashed client.
+    ///
+    /// After a missed deadline, and until the client sends a request, the stream gets one event at a
+    /// time, and only one that no other worker takes. Closing the stream counts a failure for each
+    /// unsettled event, whereas a stream without a deadline releases them.
+    #[prost(uint32, tag = "7")]
+    pub ack_deadline_ms: u32,
+    /// Shown wherever workers are listed, instead of the user's name or the address. The first 128
+    /// bytes are used.
+    #[prost(string, tag = "8")]
+    pub client_name: ::prost::alloc::string::String,
+    /// Only with a name: the deliveries of an event before it becomes a dead letter; 0 means 10. This
+    /// and the next three apply if the stream creates the subscription. Otherwise, each that is set
+    /// must match.
+    #[prost(uint32, tag = "9")]
+    pub max_deliveries: u32,
+    /// The delay after the first failed delivery, which then doubles; 0 means 1 s.
+    #[prost(uint32, tag = "10")]
+    pub backoff_ms: u32,
+    /// The limit of that delay; 0 means 10 minutes.
+    #[prost(uint32, tag = "11")]
+    pub backoff_max_ms: u32,
+    /// The topic for dead letters; empty means SUBSCRIPTION.dead-letter.
+    #[prost(string, tag = "12")]
+    pub dead_letter_topic: ::prost::alloc::string::String,
 }
 /// The result of handling one delivery.
 #[non_exhaustive]
@@ -129,12 +157,12 @@ pub struct Settlement {
     /// Required.
     #[prost(enumeration = "Outcome", tag = "2")]
     pub outcome: i32,
-    /// Only with OUTCOME_RETRY or OUTCOME_REJECT: why handling failed. At most 64 KiB, of which the
-    /// first 1 KiB is stored.
+    /// Why handling failed. At most 64 KiB, of which the first 1 KiB is stored with OUTCOME_RETRY and
+    /// OUTCOME_REJECT. Other outcomes ignore it.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
-    /// Only with OUTCOME_RETRY or OUTCOME_POSTPONE: when the event returns, within 12 hours. For a
-    /// retry, 0 means the queue's backoff.
+    /// With OUTCOME_RETRY or OUTCOME_POSTPONE: when the event returns. For a retry, 0 means the queue's
+    /// backoff. With OUTCOME_EXTEND: the new deadline. At most 12 hours, and 0 with other outcomes.
     #[prost(uint32, tag = "4")]
     pub delay_ms: u32,
 }
@@ -160,6 +188,14 @@ pub struct SubscribeResponse {
     /// For an unnamed stream: where reading continues at another offset, after retention or a recovery.
     #[prost(message, repeated, tag = "5")]
     pub resets: ::prost::alloc::vec::Vec<Position>,
+    /// Only in the first response: the settings that apply, without `start`. A node before version
+    /// 0.6.0 omits it, and ignores `ack_deadline_ms` and the fields after it.
+    #[prost(message, optional, tag = "6")]
+    pub open: ::core::option::Option<Open>,
+    /// Only in the first response: whether this stream has created the subscription. If you expected
+    /// it to exist, it was deleted, and delivery begins again at `start`.
+    #[prost(bool, tag = "7")]
+    pub created: bool,
 }
 /// One delivery of an event.
 #[non_exhaustive]
@@ -196,6 +232,9 @@ pub enum Outcome {
     Reject = 3,
     /// Returns after the delay, and is not a failure.
     Postpone = 4,
+    /// Stays unsettled. Its deadline starts again, or is `delay_ms` from now if that is set. This also
+    /// moves an event of an earlier stream to this one.
+    Extend = 5,
 }
 impl Outcome {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -209,6 +248,7 @@ impl Outcome {
             Self::Retry => "OUTCOME_RETRY",
             Self::Reject => "OUTCOME_REJECT",
             Self::Postpone => "OUTCOME_POSTPONE",
+            Self::Extend => "OUTCOME_EXTEND",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -219,6 +259,7 @@ impl Outcome {
             "OUTCOME_RETRY" => Some(Self::Retry),
             "OUTCOME_REJECT" => Some(Self::Reject),
             "OUTCOME_POSTPONE" => Some(Self::Postpone),
+            "OUTCOME_EXTEND" => Some(Self::Extend),
             _ => None,
         }
     }

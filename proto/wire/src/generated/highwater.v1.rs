@@ -3889,9 +3889,11 @@ pub struct WorkDelivery {
     /// The duration of their locks. If the leader changes, the worker must extend them within 2 s.
     #[prost(uint64, tag = "2")]
     pub lock_ms: u64,
-    /// A message that may crash its worker is delivered alone: it is this delivery's only message, or
-    /// it waits for an idle worker. The worker should pull nothing more, from any node, until it holds
-    /// nothing or, if this delivery is empty, for 1 s.
+    /// The only message may crash its worker, which holds no other. The worker should pull nothing more,
+    /// from any node, until it has settled that message, for at most one lock or 30 s.
+    ///
+    /// Brokers before version 0.6.0 also set this in an empty delivery, if such a message waits. The
+    /// worker should then pull nothing until it holds nothing, for at most 1 s.
     #[prost(bool, tag = "3")]
     pub must_drain: bool,
 }

@@ -143,6 +143,7 @@ impl Queue {
                 self.locks.values().filter_map(|lock| Some(lock.orphan?.until)).min();
         }
         self.pass_when_due();
+        self.observe_backlog();
     }
 
     /// Returns the monotonic time by which the queue needs a tick.

@@ -15,6 +15,8 @@ use crate::cluster::QueueOrder;
 
 /// With a filter, this many messages are admitted together, so that they wait for one commit.
 const FILTERED_ADMISSION_MIN: u64 = 128;
+/// A worker of last resort gets a message once no other has requested any for this long.
+const LAST_RESORT_WAIT: Duration = Duration::from_millis(500);
 
 /// What the caller should do next to serve a worker.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,9 +31,7 @@ pub(in crate::queues) enum Next {
     Scan(u64),
     /// Serve [`Queue::survey_request`].
     Survey,
-    /// The worker gets nothing until it is idle.
-    Drain,
-    /// Add nothing to the response, so that the next can begin with a suspect.
+    /// Add nothing to the response, because the worker runs a suspect, or gets one next.
     Respond,
     Nothing,
 }
@@ -105,7 +105,10 @@ impl Queue {
             return Next::Nothing;
         }
         if self.runs_message_alone(worker) {
-            return Next::Drain;
+            return Next::Respond;
+        }
+        if self.waits_for_other_workers(availability) {
+            return Next::Nothing;
         }
         self.pass_admitted();
         if let Some(offset) = self.next_unscanned() {
@@ -137,12 +140,6 @@ impl Queue {
                     self.suspects.turn = 0;
                     return self.next(worker, availability, from, wanted);
                 }
-                0 if suspect.is_some()
-                    && availability.accepts_last_delivery
-                    && availability.may_drain =>
-                {
-                    return Next::Drain;
-                }
                 0 => return Next::Nothing,
                 count if self.has_filter() => {
                     let count = self.admissible().min(count.max(FILTERED_ADMISSION_MIN));
@@ -162,7 +159,14 @@ impl Queue {
         }
     }
 
-    pub(in crate::queues) fn has_locks_of(&self, worker: &Worker) -> bool {
+    /// Returns whether a worker of last resort must leave the ready messages to others.
+    fn waits_for_other_workers(&mut self, availability: Availability) -> bool {
+        let since = self.unclaimed_since.unwrap_or(self.now());
+        self.unclaimed_since = availability.is_last_resort.then_some(since);
+        availability.is_last_resort && self.now() < since + LAST_RESORT_WAIT
+    }
+
+    pub(super) fn has_locks_of(&self, worker: &Worker) -> bool {
         self.locks.values().any(|lock| lock.worker.is(worker))
     }
 
@@ -227,7 +231,13 @@ impl Queue {
     }
 
     /// Locks those of `offsets` that are still ready, or none if the leader's lease has lapsed.
-    pub(in crate::queues) fn deliver(&mut self, worker: &Worker, offsets: &[u64]) -> Vec<Delivery> {
+    /// `is_alone` states that they come from [`Next::ReadAlone`].
+    pub(in crate::queues) fn deliver(
+        &mut self,
+        worker: &Worker,
+        offsets: &[u64],
+        is_alone: bool,
+    ) -> Vec<Delivery> {
         debug_assert!(offsets.is_sorted_by(|a, b| a < b), "the offsets must ascend");
         // A message that is not scanned yet may precede any of these with the same key.
         if !self.is_delivering() || !self.context.has_lease() || self.next_unscanned().is_some() {
@@ -238,6 +248,10 @@ impl Queue {
             return Vec::new();
         }
         self.deliveries += 1;
+        // Probing a worker that may be frozen is not progress.
+        if self.unclaimed_since.take().is_none() {
+            self.record_progress();
+        }
         let (reliance, durability) = match is_stored {
             true => (duration, Durability::Stored),
             false => (duration.min(LOCK_RELIANCE), Durability::Memory),
@@ -250,7 +264,7 @@ impl Queue {
         let mut deliveries = Vec::with_capacity(offsets.len());
         for &offset in offsets.iter().take(self.lock_room()) {
             if are_suspects {
-                (self.suspects.turn, self.suspects.draining) = (offset + 1, None);
+                self.start_trial(offset, worker, is_alone);
             } else if !self.ready.contains(offset) || !self.is_cleared(offset) {
                 continue;
             }

@@ -20,7 +20,6 @@ const DELIVERIES_AFTER_OUTAGE: u32 = 2;
 
 impl Queue {
     pub(in crate::queues) fn disconnect(&mut self, worker: &Worker, how: Disconnect) {
-        self.suspects.draining.take_if(|(draining, _)| draining.is(worker));
         // The worker may have moved locks to a new stream before the old one is seen to be broken.
         let has_moved = |holder: &Worker| {
             matches!(how, Disconnect::Broken | Disconnect::Silent)

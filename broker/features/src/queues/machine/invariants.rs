@@ -118,7 +118,7 @@ impl Queue {
                 assert!(is_marked || stored.contains(&offset), "{offset} has no stored lock");
             }
         }
-        assert!(self.suspects.locked_alone.keys().all(|offset| self.locks.contains_key(offset)));
+        assert!(self.suspects.trials.keys().all(|offset| self.locks.contains_key(offset)));
     }
 
     /// Checks that a tick is planned for a lock or a backoff that ends at `end`.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Longer names of workers are shortened.
-const NAME_BYTES_MAX: usize = 128;
+pub const NAME_BYTES_MAX: usize = 128;
 
 /// A receiver of messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,8 +69,8 @@ pub struct Availability {
     pub is_response_empty: bool,
     /// Whether it may get a failed message's last delivery now.
     pub accepts_last_delivery: bool,
-    /// Whether it may be asked to become idle.
-    pub may_drain: bool,
+    /// Whether it gets only what no other worker takes, because it may be frozen.
+    pub is_last_resort: bool,
 }
 
 impl Availability {
@@ -79,7 +79,7 @@ impl Availability {
         is_idle: true,
         is_response_empty: true,
         accepts_last_delivery: true,
-        may_drain: true,
+        is_last_resort: false,
     };
     /// That of a worker whose response has messages.
     pub const SERVED: Self = Self::IDLE.served();
@@ -89,6 +89,15 @@ impl Availability {
     pub const fn served(self) -> Self {
         Self { is_idle: false, is_response_empty: false, ..self }
     }
+}
+
+/// What a worker holds, in the order in which that restricts its next delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Holding {
+    Nothing,
+    Messages,
+    /// A message that may crash it, beside which it gets no other.
+    MessageAlone,
 }
 
 /// Why a worker is gone.
@@ -140,6 +149,13 @@ pub enum Action {
     Release {
         delay: Duration,
     },
+    /// The worker has stopped responding, which counts as a lost worker.
+    Abandon {
+        reason: String,
+    },
+    /// The worker's stream ends through no fault of its own. The lock lasts once more without a
+    /// stream, and then ends without a failure.
+    Suspend,
 }
 
 /// The result of an action on one message.

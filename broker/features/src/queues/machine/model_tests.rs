@@ -9,7 +9,8 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::testing::{Slot, TestPartition};
+use super::isolate::SHARED_CRASHES_MAX;
+use super::testing::{QUEUE, Slot, TestPartition};
 use super::{Action, Disconnect, GRACE_PERIOD, Outcome, Receipt, Selection, Worker};
 use crate::cluster::{OnFailure, QueueOrder};
 
@@ -35,6 +36,8 @@ struct Lock {
     worker: u64,
     receipt: Receipt,
     expires_at: Duration,
+    /// Set while the message is known to be its worker's only one.
+    alone_until: Option<Duration>,
 }
 
 struct Model {
@@ -129,7 +132,8 @@ impl Model {
     /// Requests messages, checks each one, and returns their number.
     fn acquire(&mut self, id: u64, count: usize) -> usize {
         let was_ready = self.partition.queue().is_ready();
-        let deliveries = self.partition.acquire(&worker(id), count);
+        let (deliveries, is_alone) = self.partition.acquire_from(QUEUE, &worker(id), count);
+        assert!(!is_alone || self.locks.values().all(|lock| lock.worker != id));
         assert!(deliveries.len() <= count && (was_ready || deliveries.is_empty()));
         for delivery in &deliveries {
             let (receipt, offset) = (delivery.receipt, delivery.receipt.offset);
@@ -142,7 +146,7 @@ impl Model {
             let is_overtaken =
                 |it: &u64| self.is_deliverable(*it) && !may_wait(*it) && !self.is_suspect(*it);
             match self.is_suspect(offset) {
-                true if delivery.count == DELIVERIES_MAX => assert_eq!(deliveries.len(), 1),
+                true if delivery.count >= DELIVERIES_MAX => assert_eq!(deliveries.len(), 1),
                 true => assert!(deliveries.iter().all(|it| self.is_suspect(it.receipt.offset))),
                 false => assert_eq!((0..offset).find(is_overtaken), None),
             }
@@ -154,10 +158,9 @@ impl Model {
                 _ => (0..offset).filter(|it| self.is_unfinished(*it)).count(),
             };
             assert!(unacked < self.unacked_max);
-            self.locks.insert(
-                offset,
-                Lock { worker: id, receipt, expires_at: self.partition.now + LOCK },
-            );
+            let expires_at = self.partition.now + LOCK;
+            let alone_until = is_alone.then_some(expires_at);
+            self.locks.insert(offset, Lock { worker: id, receipt, expires_at, alone_until });
             self.receipts.push((id, receipt));
         }
         deliveries.len()
@@ -173,7 +176,9 @@ impl Model {
             panic!("{offset} was locked")
         };
         let backoff = UNIT * (u32::from(has_backoff) << failures);
-        let is_last = failures + 1 == DELIVERIES_MAX;
+        let is_shared_crash = !has_backoff && self.locks[&offset].alone_until.is_none();
+        let is_last =
+            failures + 1 >= DELIVERIES_MAX + u32::from(is_shared_crash) * SHARED_CRASHES_MAX;
         self.change(
             offset,
             if is_last {
@@ -211,8 +216,11 @@ impl Model {
             Action::Retry { .. } => self.fail(offset, true),
             Action::Reject { .. } => self.change(offset, Durable::Stuck),
             Action::Release { .. } => _ = self.locks.remove(&offset),
+            Action::Abandon { .. } | Action::Suspend => unreachable!("no worker sends {action:?}"),
             Action::Extend => {
-                self.locks.get_mut(&offset).unwrap().expires_at = self.partition.now + LOCK
+                let (lock, now) = (self.locks.get_mut(&offset).unwrap(), self.partition.now);
+                lock.expires_at = now + LOCK;
+                lock.alone_until.take_if(|until| now >= *until);
             }
         }
     }

@@ -12,12 +12,12 @@ use std::time::Duration;
 use highwater_wire::internal::{
     FailedMessage, FailedMessageState, QueueHandOff, QueueRetentionMode,
 };
-use highwater_wire::queue::isolation_window;
 
 use super::changes::Changes;
 use super::dead_letters::DeadLetters;
 use super::keys::Keys;
 use super::messages::Worker;
+use super::progress::Progress;
 use super::reservation::Reservation;
 use super::stamp::{Scope, Stamp};
 use super::survey::Survey;
@@ -36,7 +36,8 @@ pub(super) enum Durability {
     Memory,
     /// Through the log state.
     Stored,
-    /// As an earlier leader's reservation, under which a worker may or may not hold the message.
+    /// Through the log state, while a worker may or may not hold the message: under an earlier
+    /// leader's reservation, or after its stream was suspended.
     Reserved,
 }
 
@@ -127,6 +128,9 @@ pub(in crate::queues) struct Queue {
     pub(super) handled: u64,
     /// When a worker last requested messages.
     pub(super) requested_at: Option<Duration>,
+    /// Since when only workers of last resort have requested messages.
+    pub(super) unclaimed_since: Option<Duration>,
+    pub(super) progress: Progress,
 }
 
 impl Queue {
@@ -157,6 +161,8 @@ impl Queue {
             deliveries: 0,
             handled: 0,
             requested_at: None,
+            unclaimed_since: None,
+            progress: Progress::default(),
         }
     }
 
@@ -385,7 +391,7 @@ impl Queue {
     pub(super) fn offer(&mut self, offset: u64) {
         match (self.is_held_back(offset), self.is_suspect(offset)) {
             (true, _) => {}
-            (false, true) => _ = self.suspects.ready.insert(offset),
+            (false, true) => self.offer_suspect(offset),
             (false, false) => self.ready.insert(offset..offset + 1),
         }
     }
@@ -451,10 +457,6 @@ impl Queue {
         self.withdraw(offset..offset + 1);
         self.occupy_order(offset);
         self.reservation.locked(offset);
-        if self.needs_idle_worker(offset, &lock.worker) {
-            let until = self.now() + isolation_window(self.definition.settings.lock);
-            self.suspects.locked_alone.insert(offset, until);
-        }
         self.set_timer(lock.expires_at);
         self.next_orphan = self.next_orphan.into_iter().chain(lock.orphan.map(|it| it.until)).min();
         self.locks.insert(offset, lock);
@@ -473,7 +475,7 @@ impl Queue {
     /// Removes a message's lock, and returns whether it had one.
     pub(super) fn unlock(&mut self, offset: u64) -> bool {
         self.keys.unlocked(offset);
-        self.suspects.locked_alone.remove(&offset);
+        self.suspects.trials.remove(&offset);
         self.locks.remove(&offset).is_some()
     }
 

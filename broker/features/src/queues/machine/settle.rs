@@ -24,6 +24,7 @@ pub(super) enum Failure<'a> {
     Retried { delay: Option<Duration>, reason: &'a str },
     Rejected { reason: &'a str },
     LockExpired { kind: WorkerKind },
+    Abandoned { reason: &'a str },
     WorkerLost,
     Outage,
 }
@@ -137,9 +138,9 @@ impl Queue {
         match action {
             Action::Acknowledge => {
                 if self.is_suspect(offset) {
-                    self.suspects.successes += 1;
-                    self.suspects.yields = true;
+                    self.acquit();
                 }
+                self.record_progress();
                 self.handled += 1;
                 self.acknowledge(offset);
             }
@@ -148,6 +149,8 @@ impl Queue {
             }
             Action::Reject { reason } => self.fail(offset, Failure::Rejected { reason }),
             Action::Release { delay } => self.release(offset, *delay),
+            Action::Abandon { reason } => self.fail(offset, Failure::Abandoned { reason }),
+            Action::Suspend => self.suspend(offset),
             Action::Extend => return self.extend(worker, offset),
         }
         Outcome::Done
@@ -172,6 +175,7 @@ impl Queue {
 
     fn extend(&mut self, worker: &Worker, offset: u64) -> Outcome {
         debug_assert!(!self.context.is_handed_off, "{offset} is extended during a hand-off");
+        self.continue_trial(offset);
         let (now, duration) = (self.now(), self.definition.settings.lock);
         let Some(lock) = self.locks.get_mut(&offset) else { return Outcome::Stale };
         let duration = duration.max(lock.reliance);
@@ -196,6 +200,20 @@ impl Queue {
         }
     }
 
+    /// Keeps a lock for a worker that has no stream for the moment. Like a reservation, it is
+    /// stored, and nothing is known to have gone wrong if it expires.
+    fn suspend(&mut self, offset: u64) {
+        let (now, duration) = (self.now(), self.definition.settings.lock);
+        if !self.context.stores_locks {
+            return self.release(offset, duration);
+        }
+        let Some(lock) = self.locks.get_mut(&offset) else { return };
+        lock.worker = Worker::request(&lock.worker.name);
+        (lock.orphan, lock.reliance) = (None, duration.max(lock.reliance));
+        lock.expires_at = lock.expires_at.max(lock.limit_at.min(now + duration));
+        self.set_durability(offset, Durability::Reserved);
+    }
+
     pub(super) fn release(&mut self, offset: u64, delay: Duration) {
         debug_assert!(self.locks.contains_key(&offset), "{offset} is released without a lock");
         if delay.is_zero() {
@@ -218,32 +236,37 @@ impl Queue {
         if self.is_suspect(offset) && !is_outage {
             self.suspects.successes = 0;
         }
-        let settings = &self.definition.settings;
         let failures = self.failures(offset).saturating_add(1);
+        // An expired lock is the only sign that a worker hangs, or that one without a stream is gone.
+        let is_lost = matches!(
+            failure,
+            Failure::WorkerLost
+                | Failure::Abandoned { .. }
+                | Failure::LockExpired { kind: WorkerKind::Request | WorkerKind::Stream }
+        );
+        let (is_exhausted, crash_delay) = match failure {
+            _ if is_lost => self.judge_crash(offset, failures),
+            Failure::Rejected { .. } => (true, Duration::ZERO),
+            _ => (!is_outage && failures >= self.deliveries_max(offset), Duration::ZERO),
+        };
+        let settings = &self.definition.settings;
         let (delay, reason) = match failure {
             Failure::Retried { delay, reason } => {
                 let backoff = Backoff::new(settings.backoff, settings.backoff_max);
                 (delay.unwrap_or(backoff.delay_after(failures)), reason)
             }
             Failure::Rejected { reason } => (Duration::ZERO, reason),
-            Failure::LockExpired { .. } => (Duration::ZERO, "the lock expired"),
-            Failure::WorkerLost => (Duration::ZERO, "the worker disconnected"),
+            Failure::LockExpired { .. } => (crash_delay, "the lock expired"),
+            Failure::Abandoned { reason } => (crash_delay, reason),
+            Failure::WorkerLost => (crash_delay, "the worker disconnected"),
             Failure::Outage => (Duration::ZERO, "several workers disconnected at once"),
         };
-        let is_exhausted = matches!(failure, Failure::Rejected { .. })
-            || (!is_outage && failures >= self.deliveries_max(offset));
         let (state, delay) = match settings.on_failure {
             _ if !is_exhausted => (FailedMessageState::Delayed, delay),
             OnFailure::DeadLetter => (FailedMessageState::DeadLettering, Duration::ZERO),
             OnFailure::Keep => (FailedMessageState::Stuck, Duration::ZERO),
             OnFailure::Drop => return self.discard(offset),
         };
-        // An expired lock is the only sign that a worker hangs, or that one without a stream is gone.
-        let is_lost = matches!(
-            failure,
-            Failure::WorkerLost
-                | Failure::LockExpired { kind: WorkerKind::Request | WorkerKind::Stream }
-        );
         let lost_workers =
             self.failure(offset).map_or(0, |before| before.lost_workers) + u32::from(is_lost);
         let failed = FailedMessage {
@@ -300,7 +323,7 @@ impl Queue {
             let lock = &self.locks[&offset];
             let kind = lock.worker.kind;
             match (lock.durability, lock.orphan.map(|orphan| orphan.cause)) {
-                // No worker is known to have received it.
+                // No worker is known to have received it, or to have failed.
                 (Durability::Reserved, _) => self.release(offset, Duration::ZERO),
                 (Durability::Stored, _) if self.is_storing_lock(offset) => {}
                 // Only an earlier leader's lock may end without a trace: see `is_disputable`.

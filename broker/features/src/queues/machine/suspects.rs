@@ -3,19 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::messages::Worker;
-
-/// After this many lost workers, a message is delivered only to a worker that holds nothing else.
+/// After this many lost workers, a message may be what crashes them.
 pub(super) const LOST_WORKERS_MAX: u32 = 2;
 
 /// The state of delivering a queue's suspects.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     pub(super) ready: BTreeSet<u64>,
-    /// The locked messages whose workers must get nothing else, and until when.
-    pub(super) locked_alone: BTreeMap<u64, Duration>,
-    /// The worker that gets nothing so that it becomes idle, and until when it is waited for.
-    pub(super) draining: Option<(Worker, Duration)>,
+    /// The locked messages that may crash their workers.
+    pub(super) trials: BTreeMap<u64, Trial>,
+    /// Until then, a message that may crash its worker is delivered only to an idle one.
+    pub(super) idle_wait_until: Duration,
     /// Suspects take turns from this offset on, and other messages get a turn after the last. So one
     /// that keeps failing without a backoff starves neither.
     pub(super) turn: u64,
@@ -24,4 +22,14 @@ pub(super) struct Suspects {
     /// The number of suspects that have succeeded since one failed. A response may have one more
     /// than that, so responses double in size after an outage.
     pub(super) successes: usize,
+}
+
+/// The delivery of a message that may crash its worker.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Trial {
+    pub(super) started_at: Duration,
+    /// For how long the worker is known to have lived with the message.
+    pub(super) survived: Duration,
+    /// Whether the worker was idle, and gets nothing else for one isolation window.
+    pub(super) is_alone: bool,
 }

@@ -24,14 +24,14 @@ pub(in crate::queues) enum Slot {
 }
 
 /// Locks up to `count` messages. `read` returns `None` for an offset that cannot be read. Also
-/// returns whether the worker must drain.
+/// returns whether the only message runs alone.
 pub(in crate::queues) fn acquire(
     queue: &mut Queue,
     worker: &Worker,
     count: usize,
     read: impl Fn(u64) -> Option<Slot>,
 ) -> (Vec<Delivery>, bool) {
-    let (mut chosen, mut must_drain) = (Vec::<u64>::new(), false);
+    let (mut chosen, mut runs_alone) = (Vec::<u64>::new(), false);
     let compacted_end = |offset| if read(offset) == Some(Slot::Compacted) { offset + 1 } else { 0 };
     let mut is_complete = false;
     'steps: while !is_complete {
@@ -54,14 +54,13 @@ pub(in crate::queues) fn acquire(
                 );
                 continue;
             }
-            Next::Drain => return (Vec::new(), true),
             Next::Nothing | Next::Respond | Next::Survey => break,
         };
         for offset in offsets {
             match read(offset) {
                 Some(Slot::Message { .. }) => {
                     chosen.push(offset);
-                    (must_drain, is_complete) = (is_alone, are_suspects);
+                    (runs_alone, is_complete) = (is_alone, are_suspects);
                 }
                 Some(Slot::Gap | Slot::Compacted) => {
                     queue.skip_gap(offset..offset + 1, compacted_end(offset))
@@ -70,7 +69,7 @@ pub(in crate::queues) fn acquire(
             }
         }
     }
-    (queue.deliver(worker, &chosen), must_drain)
+    (queue.deliver(worker, &chosen, runs_alone), runs_alone)
 }
 
 /// Serves the first few offsets of a request.

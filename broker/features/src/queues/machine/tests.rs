@@ -349,14 +349,13 @@ fn after_two_lost_workers_a_message_is_delivered_alone() {
         partition.commit_all();
     }
     let mut request = |id| {
-        let (deliveries, must_drain) = partition.acquire_from(QUEUE, &worker(id), 10);
-        (offsets(&deliveries), must_drain)
+        let (deliveries, runs_alone) = partition.acquire_from(QUEUE, &worker(id), 10);
+        (offsets(&deliveries), runs_alone)
     };
-    assert_eq!(request(3), (vec![], true), "a busy worker is asked to drain");
+    assert_eq!(request(3), (vec![3], false), "a busy worker gets the other messages");
     assert_eq!(request(4), (vec![0], true));
-    assert_eq!(request(4), (vec![], true));
+    assert_eq!(request(4), (vec![], false));
     assert_eq!(request(5), (vec![1], true));
-    assert_eq!(request(3), (vec![3], false));
 }
 
 #[test]
@@ -471,7 +470,7 @@ fn a_leader_without_a_lease_grants_no_lock() {
     partition.machine.observe(now, log);
     let queue = partition.machine.queue(QUEUE).unwrap();
     queue.next(&worker(1), Availability::IDLE, None, 1);
-    assert_eq!(offsets(&queue.deliver(&worker(1), &[0])), NONE);
+    assert_eq!(offsets(&queue.deliver(&worker(1), &[0], false)), NONE);
 }
 
 #[test]
@@ -573,4 +572,19 @@ fn a_deleted_queue_leaves_no_state() {
     assert_eq!(partition.commit_all(), 1);
     assert!(partition.machine.is_empty() && partition.stored.by_id.is_empty());
     assert_eq!(partition.stored.metadata_index, QUEUE + 1);
+}
+
+#[test]
+fn a_stall_lasts_from_the_backlog_or_the_last_progress() {
+    let mut partition = with_messages(0, |_| {});
+    partition.wait(20 * SECOND);
+    partition.publish(["", ""]);
+    partition.wait(SECOND);
+    assert_eq!(partition.queue().stall().duration(), SECOND);
+    let held = partition.acquire(&worker(1), 1)[0];
+    partition.wait(2 * SECOND);
+    partition.act(Action::Extend, held);
+    assert_eq!(partition.queue().stall().duration(), 2 * SECOND);
+    partition.act(Action::Acknowledge, held);
+    assert_eq!(partition.queue().stall().duration(), Duration::ZERO);
 }

@@ -381,9 +381,9 @@ impl Running {
                         false => Slot::Message { key: key.map(Vec::from) },
                     })
                 };
-                let (deliveries, must_drain) = acquire(queue, worker, count, read);
+                let (deliveries, runs_alone) = acquire(queue, worker, count, read);
                 for delivery in &deliveries {
-                    cluster.count(if must_drain {
+                    cluster.count(if runs_alone {
                         "messages delivered alone"
                     } else {
                         "messages delivered"

@@ -11,6 +11,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryFutureExt};
 use highwater_transport::grpc;
 use highwater_wire::admin_socket::TARGET_NODE_KEY;
+use highwater_wire::internal::{LinkRequest, link_request};
 use highwater_wire::v1;
 use http::HeaderMap;
 use parking_lot::Mutex;
@@ -65,9 +66,9 @@ impl WorkLinks for GrpcWorkLinks {
         self: Arc<Self>,
         node: NodeId,
         open: v1::WorkOpen,
-        requests: mpsc::UnboundedReceiver<v1::WorkRequest>,
+        requests: mpsc::UnboundedReceiver<LinkRequest>,
     ) -> LinkResponses {
-        let open = v1::WorkRequest { message: Some(v1::work_request::Message::Open(open)) };
+        let open = LinkRequest { message: Some(link_request::Message::Open(open)), subscriber: 0 };
         let requests = UnboundedReceiverStream::new(requests);
         let responses = if node == self.node().id() {
             self.start_session(stream::iter([open]).chain(requests).map(Ok).boxed())
@@ -101,8 +102,8 @@ impl GrpcWorkLinks {
     async fn call(
         self: Arc<Self>,
         node: NodeId,
-        open: v1::WorkRequest,
-        requests: UnboundedReceiverStream<v1::WorkRequest>,
+        open: LinkRequest,
+        requests: UnboundedReceiverStream<LinkRequest>,
     ) -> Result<BoxStream<'static, Outbound>, Status> {
         let connection = self.connection(node)?;
         let mut metadata = MetadataMap::new();
@@ -166,7 +167,7 @@ impl GrpcWorkLinks {
     /// Serves a link from another node.
     async fn accept(
         self: Arc<Self>,
-        request: Request<Streaming<v1::WorkRequest>>,
+        request: Request<Streaming<LinkRequest>>,
     ) -> Result<Response<ResponseStream<v1::WorkResponse>>, Status> {
         let sender = Sender::from_request(&request);
         sender.check_member(&self.node().shared_view())?;
@@ -180,7 +181,7 @@ impl GrpcWorkLinks {
     /// the subscription would have to renew its locks elsewhere before their leaders have moved.
     fn start_session(
         &self,
-        mut requests: BoxStream<'static, Result<v1::WorkRequest, Status>>,
+        mut requests: BoxStream<'static, Result<LinkRequest, Status>>,
     ) -> BoxStream<'static, Outbound> {
         let (client, responses) = Client::new(self.context.clone());
         let mut closing = self.closing.clone();
@@ -207,14 +208,14 @@ impl GrpcWorkLinks {
 }
 
 /// Takes the requests that follow `open`, once a stream has been accepted.
-type LaterRequests = oneshot::Sender<UnboundedReceiverStream<v1::WorkRequest>>;
+type LaterRequests = oneshot::Sender<UnboundedReceiverStream<LinkRequest>>;
 
 impl Connection {
     async fn open(
         &self,
         path: &'static str,
         headers: HeaderMap,
-        open: v1::WorkRequest,
+        open: LinkRequest,
     ) -> Result<(Streaming<v1::WorkResponse>, LaterRequests), Status> {
         let channel = self.channel.clone().map_request(move |mut request: http::Request<Body>| {
             request.headers_mut().extend(headers.clone());
@@ -233,9 +234,9 @@ impl Connection {
 fn while_alive(
     node: Node,
     sender: NodeId,
-    requests: Streaming<v1::WorkRequest>,
-) -> BoxStream<'static, Result<v1::WorkRequest, Status>> {
-    let next = move |(node, mut requests): (Node, Streaming<v1::WorkRequest>)| async move {
+    requests: Streaming<LinkRequest>,
+) -> BoxStream<'static, Result<LinkRequest, Status>> {
+    let next = move |(node, mut requests): (Node, Streaming<LinkRequest>)| async move {
         let request = loop {
             match tokio::time::timeout(SENDER_SILENCE_MAX, requests.next()).await {
                 Ok(request) => break request?,

@@ -127,8 +127,11 @@ impl Subscriber {
             return self.serve_unnamed(&caller, &open).boxed().await;
         }
         let opening = Arc::clone(self.service.pubsub()).open_named(caller, &open, links).boxed();
-        let stream = self.unless_ended(opening).await?.map_err(|error| status(&error))?;
-        self.serve_named(stream, settlements, silence).boxed().await
+        let opened = self.unless_ended(opening).await?;
+        let (mut stream, confirmation) = opened.map_err(|error| status(&error))?;
+        stream.take_settlements(settlements).map_err(|error| status(&error.into()))?;
+        self.send_if_idle(confirmation);
+        self.serve_named(stream, silence).boxed().await
     }
 
     async fn read_open(&mut self) -> Result<(Open, Vec<Settlement>), Status> {
@@ -157,10 +160,8 @@ impl Subscriber {
     }
 
     /// Sends a response without events, unless the client has not taken the previous one.
-    fn send_empty(&mut self, cursor: String) {
+    fn send_if_idle(&mut self, response: SubscribeResponse) {
         if self.outbound.capacity() == QUEUED_MAX {
-            let mut response = SubscribeResponse::default();
-            response.cursor = cursor;
             _ = self.outbound.try_send(Ok(Box::new((response, Reservation::default()))));
         }
         self.idle.reset();
@@ -184,7 +185,11 @@ impl Subscriber {
         let mut stream = opened.map_err(|error| status(&error))?;
         let mut stopping = self.service.cluster().watch_stopping();
         let outbound = self.outbound.clone();
-        self.send_empty(stream.cursor());
+        let mut applied = Open::default();
+        (applied.topic, applied.filter) = (open.topic.clone(), open.filter.trim().to_owned());
+        let mut confirmation = with_cursor(stream.cursor());
+        confirmation.open = Some(applied);
+        self.send_if_idle(confirmation);
         loop {
             // Only one response is queued, because a node may have thousands of these streams.
             let next = async {
@@ -202,7 +207,7 @@ impl Subscriber {
                     outbound.try_send(Ok(Box::new(response?))).map_err(|_| disconnected())?;
                     self.idle.reset();
                 }
-                _ = self.idle.tick() => self.send_empty(stream.cursor()),
+                _ = self.idle.tick() => self.send_if_idle(with_cursor(stream.cursor())),
             }
         }
     }
@@ -210,11 +215,8 @@ impl Subscriber {
     async fn serve_named(
         &mut self,
         mut stream: NamedStream,
-        settlements: Vec<Settlement>,
         silence: SilenceTimer,
     ) -> Result<(), Status> {
-        stream.take_settlements(settlements).map_err(|error| status(&error.into()))?;
-        self.send_empty(String::new());
         silence.start(&self.service.clock);
         let outbound = self.outbound.clone();
         let gone = async {
@@ -247,7 +249,7 @@ impl Subscriber {
                 status = &mut gone => Err((Ending::Broken, status)),
                 Ok(_) = outbound.reserve(), if is_blocked => Ok(()),
                 _ = self.idle.tick() => {
-                    self.send_empty(String::new());
+                    self.send_if_idle(SubscribeResponse::default());
                     Ok(())
                 }
             };
@@ -281,6 +283,12 @@ impl Subscriber {
         }
         Ok(())
     }
+}
+
+fn with_cursor(cursor: String) -> SubscribeResponse {
+    let mut response = SubscribeResponse::default();
+    response.cursor = cursor;
+    response
 }
 
 fn reject_settlements(settlements: &[Settlement]) -> Result<(), Status> {

@@ -15,7 +15,7 @@ use highwater_wire::v1;
 use prost::Message;
 use tokio::sync::watch;
 use tokio::task::JoinError;
-use tokio::time::Sleep;
+use tokio::time::{Interval, MissedTickBehavior, Sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::CursorService;
@@ -30,6 +30,7 @@ use crate::backoff::Backoff;
 use crate::cluster::{SharedView, TopicView};
 use crate::error::BrokerError;
 use crate::service::error::CallError;
+use crate::service::leader_watch::{CHECK_INTERVAL, LeaderWatch, check_reachable};
 use crate::service::quotas::buckets::Limit;
 use crate::service::quotas::throttle::PrepaidQuota;
 use crate::service::schemas::decoding::{CHUNK_BYTES_DEFAULT, DecodedChunk, SchemaDecoder};
@@ -46,6 +47,8 @@ pub(crate) struct Tail {
     head_changes: watch::Receiver<u64>,
     views: watch::Receiver<Arc<SharedView>>,
     reads: FuturesUnordered<AbortOnDropHandle<(Route, ReadResult)>>,
+    leaders: LeaderWatch,
+    leader_checks: Interval,
     /// The backoff of the delayed partitions.
     retry: Option<Pin<Box<Sleep>>>,
     backoff: Backoff,
@@ -76,6 +79,9 @@ impl CursorService {
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
         let views = self.node.watch_shared_view();
         let topic = self.check_cursor(&cursor).await?;
+        check_reachable(&self.node, &topic).await?;
+        let mut leader_checks = tokio::time::interval(CHECK_INTERVAL);
+        leader_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let feed = self.join_feed(&topic);
         let head_changes = feed.feed().changed.subscribe();
         let mut lanes = Lanes::new(cursor, &feed.feed().heads.lock());
@@ -89,6 +95,8 @@ impl CursorService {
             head_changes,
             views,
             reads: FuturesUnordered::new(),
+            leaders: LeaderWatch::default(),
+            leader_checks,
             retry: None,
             backoff: LEADER_BACKOFF,
             quota: None,
@@ -174,7 +182,7 @@ impl Tail {
     }
 
     /// Moves the cursor past the last slice, and returns the next records or gap of any partition:
-    /// up to `bytes_max` of memory, or one record. Fails only if a retry would not help.
+    /// up to `bytes_max` of memory, or one record. Fails only if a retry at this node would not help.
     ///
     /// Cancel safe.
     pub(crate) async fn next(&mut self, bytes_max: usize) -> Result<PartitionSlice, CallError> {
@@ -275,6 +283,10 @@ impl Tail {
             Ok(()) = self.views.changed() => self.apply_view(),
             Some(finished) = self.reads.next() => self.finish_read(finished),
             () = retry => Ok(()),
+            _ = self.leader_checks.tick() => {
+                let CursorService { node, clock, .. } = &*self.service;
+                Ok(self.leaders.check(node, &self.topic, clock.monotonic())?)
+            }
         }
     }
 

@@ -22,12 +22,13 @@ const CONFIRM_WAIT_MAX: Duration = Duration::from_millis(500);
 
 impl PubSubService {
     /// Returns the queue that `open` names, and creates it if it is missing. A new queue's start is
-    /// fixed by then, so it misses nothing that is published afterwards.
+    /// fixed by then, so it misses nothing that is published afterwards. Also returns whether this
+    /// call has created it.
     pub(crate) async fn open_subscription(
         &self,
         principal: &Principal,
         open: &Open,
-    ) -> Result<Arc<QueueView>, CallError> {
+    ) -> Result<(Arc<QueueView>, bool), CallError> {
         check_topic_name(&open.topic)?;
         self.authorizer.authorize(
             principal,
@@ -51,17 +52,17 @@ impl PubSubService {
         let confirmed = tokio::time::timeout(CONFIRM_WAIT_MAX, self.node.confirm_metadata()).await;
         if !matches!(confirmed, Ok(Ok(()))) {
             if let Ok(Some(queue)) = find() {
-                return Ok(queue);
+                return Ok((queue, false));
             }
             self.node.confirm_metadata().await?;
         }
         if let Some(queue) = find()? {
-            return Ok(queue);
+            return Ok((queue, false));
         }
-        self.create_subscription(principal, open, start).boxed().await?;
+        let is_new = self.create_subscription(principal, open, start).boxed().await?;
         // If another instance was faster, its queue may differ.
         let why = || format!("queue '{}' was deleted while it was opened", open.subscription);
-        Ok(find()?.ok_or_else(|| BrokerError::NotReady { why: why() })?)
+        Ok((find()?.ok_or_else(|| BrokerError::NotReady { why: why() })?, is_new))
     }
 
     /// Looks up the queue in this node's metadata. Fails if it is not what `open` describes.
@@ -75,7 +76,9 @@ impl PubSubService {
         let Some(queue) = view.queues.get(&open.subscription) else { return Ok(None) };
         let differences = if queue.topic == open.topic {
             self.queues.queue_topic(queue)?;
-            differences(&queue.settings, open.ordered, filter)
+            let mut differences = differences(&queue.settings, open.ordered, filter);
+            differences.extend(retry_differences(&applied_settings(queue), open));
+            differences
         } else {
             // The caller may have no permission on that topic, so the filter is not shown.
             let topic = self.authorizer.reported_name(principal, &queue.topic);
@@ -91,14 +94,14 @@ impl PubSubService {
         )))
     }
 
-    /// Creates the queue, unless another request does so first.
+    /// Creates the queue. Returns false if another request does so first.
     async fn create_subscription(
         &self,
         principal: &Principal,
         open: &Open,
         start: Option<StartPosition>,
-    ) -> Result<(), CallError> {
-        let mut settings = BTreeMap::new();
+    ) -> Result<bool, CallError> {
+        let mut settings = retry_settings(open);
         if open.ordered {
             settings.insert("order".to_owned(), "key".to_owned());
         }
@@ -129,8 +132,8 @@ impl PubSubService {
         }
         match self.queues.define(principal, &request).await {
             // A queue of another topic has taken the name meanwhile.
-            Err(BrokerError::Queue { kind: QueueErrorKind::Exists, .. }) => Ok(()),
-            defined => Ok(defined.map(drop)?),
+            Err(BrokerError::Queue { kind: QueueErrorKind::Exists, .. }) => Ok(false),
+            defined => Ok(defined?.1),
         }
     }
 
@@ -158,6 +161,44 @@ impl PubSubService {
         }
         Ok(())
     }
+}
+
+pub(super) fn millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// Returns a queue's settings in the form of a request that opens it.
+pub(super) fn applied_settings(queue: &QueueView) -> Open {
+    let (settings, mut open) = (&queue.settings, Open::default());
+    (open.topic, open.subscription) = (queue.topic.clone(), queue.name.clone());
+    open.filter = settings.filter.as_ref().map_or("", DeliveryFilter::as_str).to_owned();
+    open.ordered = settings.order != QueueOrder::None;
+    open.max_deliveries = settings.max_deliveries;
+    (open.backoff_ms, open.backoff_max_ms) =
+        (millis(settings.backoff), millis(settings.backoff_max));
+    open.dead_letter_topic = settings.dead_letter_target().unwrap_or_default().to_owned();
+    open
+}
+
+/// Returns the queue settings about retries that `open` sets.
+pub(super) fn retry_settings(open: &Open) -> BTreeMap<String, String> {
+    let number = |value: u32, unit: &str| (value > 0).then(|| format!("{value}{unit}"));
+    let settings = [
+        ("max_deliveries", number(open.max_deliveries, "")),
+        ("backoff", number(open.backoff_ms, "ms")),
+        ("backoff_max", number(open.backoff_max_ms, "ms")),
+        ("dead_letter_topic", Some(open.dead_letter_topic.clone()).filter(|name| !name.is_empty())),
+    ];
+    settings.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+}
+
+/// Describes how the settings about retries differ from those that a request sets.
+fn retry_differences(applied: &Open, requested: &Open) -> impl Iterator<Item = String> + use<> {
+    let applied = retry_settings(applied);
+    retry_settings(requested).into_iter().filter_map(move |(key, requested)| {
+        let applied = applied.get(&key).map_or("none", String::as_str);
+        (applied != requested).then(|| format!("its {key} is {applied}, not {requested}"))
+    })
 }
 
 /// Describes how a queue's settings differ from a request's. What the request leaves unset counts

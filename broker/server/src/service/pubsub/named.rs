@@ -7,22 +7,25 @@ mod machine;
 mod receipts;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
+use highwater_wire::internal::LinkRequest;
+use highwater_wire::internal::link_request::Message as Request;
 use highwater_wire::pubsub::v1::{Open, Settlement, SubscribeResponse};
 use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1;
-use highwater_wire::v1::work_request::Message as Request;
 use highwater_wire::v1::work_response::Message as Response;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::StreamMap;
 
 pub(crate) use self::machine::Ending;
 use self::machine::{Machine, Output, Pulled, QueueTraits};
+use super::definition::{applied_settings, millis};
 use super::{PubSubService, events};
 use crate::access::Principal;
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
@@ -30,12 +33,15 @@ use crate::cluster::{NodeId, QueueOrder, QueueView, SharedView};
 use crate::env::random_seed;
 use crate::error::BrokerError;
 use crate::net::wait_until_set;
-use crate::service::error::node_is_stopping;
+use crate::queues::WORKER_NAME_BYTES_MAX;
+use crate::service::error::{invalid, node_is_stopping};
+use crate::service::leader_watch::{LeaderWatch, check_reachable};
 use crate::service::queues::{check_max, held_bytes, payload_bytes, worker_name};
 use crate::service::quotas::buckets::Limit;
 use crate::service::{CallError, count};
 
 const IN_FLIGHT_DEFAULT: usize = 100;
+const ACK_DEADLINES_MS: RangeInclusive<u32> = 100..=12 * 60 * 60 * 1_000;
 /// The size limit of a pull, and that of one for which no memory is reserved.
 const PULL_BYTES_MAX: usize = 1 << 20;
 const UNRESERVED_PULL_BYTES_MAX: usize = UNRESERVED_BYTES_MAX / 2;
@@ -65,13 +71,13 @@ pub(crate) trait WorkLinks: Send + Sync {
         self: Arc<Self>,
         node: NodeId,
         open: v1::WorkOpen,
-        requests: mpsc::UnboundedReceiver<v1::WorkRequest>,
+        requests: mpsc::UnboundedReceiver<LinkRequest>,
     ) -> LinkResponses;
 }
 
 struct Link {
     /// The machine limits the requests that await a response, which bounds this channel.
-    requests: mpsc::UnboundedSender<v1::WorkRequest>,
+    requests: mpsc::UnboundedSender<LinkRequest>,
     last_response_at: Duration,
     /// The size limit of the latest pull, and the memory for its delivery.
     pull_bytes_max: usize,
@@ -92,6 +98,7 @@ pub(crate) struct NamedStream {
     responses: StreamMap<NodeId, LinkResponses>,
     views: watch::Receiver<Arc<SharedView>>,
     refresh_at: Duration,
+    leaders: LeaderWatch,
     /// Completes when the node stops. `None` after that.
     stopping: Option<BoxFuture<'static, ()>>,
     /// Delays the node's shutdown until the stream is dropped.
@@ -107,17 +114,20 @@ pub(crate) struct NamedStream {
 }
 
 impl PubSubService {
-    /// Opens or creates the subscription that `open` names, and starts a stream of it.
+    /// Opens or creates the subscription that `open` names, and starts a stream of it. Also returns
+    /// the stream's first response.
     pub(crate) async fn open_named(
         self: Arc<Self>,
         principal: Principal,
         open: &Open,
         opener: Arc<dyn WorkLinks>,
-    ) -> Result<NamedStream, CallError> {
+    ) -> Result<(NamedStream, SubscribeResponse), CallError> {
         let requested = open.in_flight_max as usize;
         check_max("in_flight_max", requested, RECEIPTS_MAX)?;
         let in_flight_max = if requested == 0 { IN_FLIGHT_DEFAULT } else { requested };
-        let queue = self.open_subscription(&principal, open).await?;
+        let ack_deadline = parse_ack_deadline(open.ack_deadline_ms)?;
+        let (queue, is_new) = self.open_subscription(&principal, open).await?;
+        check_reachable(&self.node, &*self.queues.queue_topic(&queue)?).await?;
         let shutdown_guard = self.queues.watch_subscriptions_end();
         let mut signals = [shutdown_guard.clone(), self.node.watch_stopping()];
         if signals.iter().any(|signal| *signal.borrow()) {
@@ -130,7 +140,15 @@ impl PubSubService {
                 () = wait_until_set(stopping) => {}
             }
         };
-        let client_id = worker_name(&principal, "").to_owned();
+        let client_id = worker_name(&principal, &open.client_name);
+        let client_id =
+            client_id[..client_id.floor_char_boundary(WORKER_NAME_BYTES_MAX)].to_owned();
+        let mut applied = applied_settings(&queue);
+        (applied.in_flight_max, applied.ack_deadline_ms) =
+            (count(in_flight_max), open.ack_deadline_ms);
+        applied.client_name.clone_from(&client_id);
+        let mut confirmation = SubscribeResponse::default();
+        (confirmation.open, confirmation.created) = (Some(applied), is_new);
         let work_open = v1::WorkOpen {
             client: Some(v1::ClientInfo { client_id, ..Default::default() }),
             queue: queue.name.clone(),
@@ -139,11 +157,12 @@ impl PubSubService {
         };
         let now = self.clock.monotonic();
         let mut stream = NamedStream {
-            machine: Machine::new(queue.id, in_flight_max),
+            machine: Machine::new(queue.id, in_flight_max, ack_deadline),
             links: BTreeMap::new(),
             responses: StreamMap::new(),
             views: self.node.watch_shared_view(),
             refresh_at: now,
+            leaders: LeaderWatch::default(),
             stopping: Some(stopping.boxed()),
             _shutdown_guard: shutdown_guard,
             // Opening another stream must not cancel the user's debt.
@@ -158,8 +177,16 @@ impl PubSubService {
             opener,
         };
         stream.refresh(now)?;
-        Ok(stream)
+        Ok((stream, confirmation))
     }
+}
+
+fn parse_ack_deadline(deadline_ms: u32) -> Result<Option<Duration>, BrokerError> {
+    if deadline_ms != 0 && !ACK_DEADLINES_MS.contains(&deadline_ms) {
+        let why = format!("{deadline_ms} ms is not between 100 ms and 12 hours");
+        return Err(invalid("ack_deadline_ms", why));
+    }
+    Ok((deadline_ms != 0).then(|| Duration::from_millis(deadline_ms.into())))
 }
 
 impl NamedStream {
@@ -170,9 +197,7 @@ impl NamedStream {
 
     /// Takes the settlements of one request, or none of them if one is invalid.
     pub(crate) fn take_settlements(&mut self, sent: Vec<Settlement>) -> Result<(), BrokerError> {
-        if !sent.is_empty() {
-            self.machine.settle(self.service.clock.monotonic(), receipts::validate(sent)?);
-        }
+        self.machine.settle(self.service.clock.monotonic(), receipts::validate(sent)?);
         Ok(())
     }
 
@@ -182,11 +207,12 @@ impl NamedStream {
 
     /// Returns the next response. Hold the reservation until it is sent.
     pub(crate) fn next_response(&mut self) -> Option<(SubscribeResponse, Reservation)> {
-        let Output { messages, settled, lost, memory } = self.machine.take_output()?;
+        let now = self.service.clock.monotonic();
+        let Output { messages, settled, lost, memory } = self.machine.take_output(now)?;
         if !messages.is_empty() {
             let bytes = payload_bytes(&messages) as u64;
             let debt = self.service.quotas.overdraw(&self.principal, Limit::ConsumeBytes, bytes);
-            self.throttled_until = self.service.clock.monotonic() + debt;
+            self.throttled_until = now + debt;
         }
         let to_delivery = |message: v1::QueueMessage| {
             let receipt = message.receipt.unwrap_or_default();
@@ -216,7 +242,10 @@ impl NamedStream {
         debug_assert!(self.has_ended(), "locks would be left behind");
         if self.machine.has_ended_cleanly() {
             for link in self.links.values() {
-                link.send(Request::Close(v1::WorkClose {}));
+                link.send(LinkRequest {
+                    message: Some(Request::Close(v1::WorkClose {})),
+                    subscriber: 0,
+                });
             }
             let closed = async { while self.responses.next().await.is_some() {} };
             _ = tokio::time::timeout(CLOSE_WAIT_MAX, closed).await;
@@ -230,7 +259,7 @@ impl NamedStream {
         if now >= self.refresh_at
             && let Err(error) = self.refresh(now)
         {
-            // The queue or its topic is gone, and with it every lock.
+            // No leader can settle anything for this stream.
             self.error.get_or_insert(error.into());
             return self.machine.abort(now);
         }
@@ -274,7 +303,7 @@ impl NamedStream {
         let service = &self.service;
         for (node, mut request) in self.machine.advance(now, may_pull) {
             let Some(link) = self.links.get_mut(&node) else { continue };
-            if let Request::Pull(pull) = &mut request
+            if let Some(Request::Pull(pull)) = &mut request.message
                 && pull.count_max > 0
             {
                 // A waiting pull must not hold memory. A session on this node reserves its own.
@@ -348,17 +377,21 @@ impl NamedStream {
         self.machine.on_link_ended(node);
     }
 
-    /// Follows the queue's settings and leaders. Fails if the queue or its topic was deleted.
+    /// Follows the queue's settings and leaders. Fails if the queue or its topic was deleted, or if
+    /// this node is cut off.
     fn refresh(&mut self, now: Duration) -> Result<(), BrokerError> {
         let queues = &self.service.queues;
         self.queue = queues.queue(&self.queue.name, self.queue.id)?;
         let topic = queues.queue_topic(&self.queue)?;
+        self.leaders.check(&self.service.node, &topic, now)?;
         let leaders = queues.live_leaders(&topic);
         let settings = &self.queue.settings;
         self.machine.queue = QueueTraits {
             partitions: count(topic.partitions.len()),
             may_defer_acks: settings.order == QueueOrder::None
                 && settings.unacked_max >= UNACKED_MAX_TO_DEFER,
+            lock_ms: millis(settings.lock),
+            max_deliveries: settings.max_deliveries,
         };
         let useless = self.links.iter().filter(|(node, link)| {
             let silence = now.saturating_sub(link.last_response_at);
@@ -394,8 +427,8 @@ impl NamedStream {
 }
 
 impl Link {
-    fn send(&self, request: Request) {
+    fn send(&self, request: LinkRequest) {
         // If the link has ended, its responses report that.
-        _ = self.requests.send(v1::WorkRequest { message: Some(request) });
+        _ = self.requests.send(request);
     }
 }

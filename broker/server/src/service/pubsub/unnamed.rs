@@ -12,6 +12,7 @@ use highwater_wire::v1;
 use prost::Message;
 use tokio::time::Sleep;
 
+use super::definition::retry_settings;
 use super::start::parse_start;
 use super::{PubSubService, events};
 use crate::access::{Principal, Resource, Right};
@@ -44,8 +45,13 @@ impl PubSubService {
         let topic = &open.topic;
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
         check_topic_name(topic)?;
-        let filter =
-            Filter::parse(&open.filter).map_err(|why| invalid("filter", why.to_string()))?;
+        let deadline = (open.ack_deadline_ms > 0).then(|| "ack_deadline_ms".to_owned());
+        if let Some(field) = deadline.or(retry_settings(open).into_keys().next()) {
+            let why = "needs a subscription's name: an unnamed stream settles nothing";
+            return Err(invalid(&field, why).into());
+        }
+        let filter = Filter::parse_for_stream(&open.filter)
+            .map_err(|why| invalid("filter", why.to_string()))?;
         let end = v1::Position { at: Some(v1::position::At::End(v1::position::End {})) };
         let start = parse_start(topic, &open.start, self.clock.wall_ms())?;
         let cursor = match start.unwrap_or(StartPosition::At(end)) {

@@ -13,7 +13,7 @@ use super::{QueueService, check_max};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::cluster::QueueView;
 use crate::error::BrokerError;
-use crate::queues::{Demand, Message, PendingLocks, Sequel, Worker};
+use crate::queues::{Demand, Holding, Message, PendingLocks, Sequel, Supply, Worker};
 use crate::service::{FaultPoint, memory_bytes};
 
 const WAIT_MS_MAX: usize = 60_000;
@@ -76,11 +76,22 @@ impl QueueService {
         first: u32,
     ) -> Result<(v1::WorkDelivery, Sequel), BrokerError> {
         self.faults.check(FaultPoint::Read, &queue.topic)?;
-        let partitions: Vec<u32> = {
-            let ready = self.queues.watch_ready(queue.id);
-            let ready = ready.borrow();
-            ready.range(first..).chain(ready.range(..first)).copied().collect()
+        let (partitions, has_crash_suspects) = {
+            let supply = self.queues.watch_ready(queue.id);
+            let Supply { ready, crash_suspects } = &*supply.borrow();
+            let mut partitions: Vec<u32> =
+                ready.range(first..).chain(ready.range(..first)).copied().collect();
+            // A suspect must be offered to an idle worker before other messages make it busy.
+            partitions.sort_by_key(|partition| !crash_suspects.contains(partition));
+            (partitions, !crash_suspects.is_empty())
         };
+        if has_crash_suspects && worker.has_stream() {
+            match self.queues.holding_of(queue.id, worker) {
+                Holding::Nothing => {}
+                Holding::Messages => demand.availability.is_idle = false,
+                Holding::MessageAlone => return Ok((v1::WorkDelivery::default(), Sequel::Respond)),
+            }
+        }
         let level = self.node.shared_view().feature_level;
         let (mut delivery, mut pending) = (v1::WorkDelivery::default(), Vec::new());
         // When the first of the locks began to run.
@@ -114,12 +125,7 @@ impl QueueService {
             let shortest_ms = if taken_before == 0 { u64::MAX } else { delivery.lock_ms };
             delivery.lock_ms = lock_ms(acquired.lock).min(shortest_ms);
             sequel = acquired.sequel;
-            delivery.must_drain = match sequel {
-                Sequel::More => false,
-                // This keeps the node that received the request from asking further nodes.
-                Sequel::Respond => !worker.has_stream(),
-                Sequel::Drain => true,
-            };
+            delivery.must_drain = sequel == Sequel::Alone && count > 0;
             demand = Demand {
                 count_max: demand.count_max.saturating_sub(count),
                 bytes_max: demand.bytes_max.saturating_sub(bytes),
@@ -137,7 +143,6 @@ impl QueueService {
         // An empty delivery would suggest an empty queue.
         if let Some(error) = unavailable
             && delivery.messages.is_empty()
-            && !delivery.must_drain
         {
             return Err(error);
         }

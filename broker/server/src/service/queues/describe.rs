@@ -1,6 +1,7 @@
 //! Reports on queues: their counts, workers and unfinished messages. A partition whose leader does
 //! not respond is reported as such, instead of failing the request.
 
+mod stalls;
 mod statistics;
 mod warnings;
 
@@ -22,7 +23,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, QueueId, QueueView};
 use crate::error::BrokerError;
 use crate::metrics::QueueFigures;
-use crate::queues::QueuePartition;
+use crate::queues::{QueuePartition, Stall};
 use crate::service::error::invalid;
 use crate::service::{CallError, count};
 
@@ -265,6 +266,18 @@ impl QueueService {
         detail: Detail,
         with_letters: bool,
     ) -> Vec<v1::DescribeQueueResponse> {
+        let reports = self.collect_reports(queues, detail, with_letters).await;
+        let merge = |(queue, reports): (&Arc<QueueView>, _)| self.merge_reports(queue, reports);
+        queues.iter().zip(reports).map(merge).collect()
+    }
+
+    /// Returns the nodes' reports on each queue.
+    async fn collect_reports(
+        &self,
+        queues: &[Arc<QueueView>],
+        detail: Detail,
+        with_letters: bool,
+    ) -> Vec<Vec<DescribedQueue>> {
         let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
         for topic in queues.iter().filter_map(|queue| self.queue_topic(queue).ok()) {
             nodes.extend(self.live_leaders(&topic));
@@ -281,12 +294,10 @@ impl QueueService {
             response.await.ok().and_then(Result::ok).map(|it| it.described).unwrap_or_default()
         });
         let mut reports = join_all(calls).await;
-        let mut described = Vec::with_capacity(queues.len());
-        for queue in queues {
-            let parts = reports.iter_mut().filter_map(|report| report.remove(&queue.id));
-            described.push(self.merge_reports(queue, parts.collect()));
-        }
-        described
+        let parts = |queue: &Arc<QueueView>| {
+            reports.iter_mut().filter_map(|report| report.remove(&queue.id)).collect()
+        };
+        queues.iter().map(parts).collect()
     }
 
     /// Combines the nodes' reports on a queue.
@@ -346,10 +357,12 @@ impl QueueService {
         let calls = futures::stream::iter(calls).buffer_unordered(CONCURRENT_CALLS_MAX);
         let mut calls = calls.take_until(tokio::time::sleep(PARTITIONS_WAIT_MAX)).boxed();
         while let Some((id, result)) = calls.next().await {
-            let Ok(DescribedPartition { partition, outcomes, workers, handled }) = result else {
+            let Ok(DescribedPartition { partition, outcomes, workers, handled, stall }) = result
+            else {
                 continue;
             };
             let report = described.entry(id).or_default();
+            stalls::add_partition(report, stall);
             let leader_node_id = self.node.id();
             report.handled.insert(partition.partition, handled);
             report.outcomes.insert(partition.partition, outcomes);
@@ -416,7 +429,9 @@ impl QueueService {
         let mut described = self.describe_here(selection(&queues, Detail::Workers)).await;
         let now_ms = self.clock.wall_ms();
         let figures = queues.iter().filter_map(|queue| {
-            let DescribedQueue { partitions, outcomes, .. } = described.remove(&queue.id)?;
+            let report = described.remove(&queue.id)?;
+            let stalled_for = stalls::stall_of(&report).duration();
+            let DescribedQueue { partitions, outcomes, .. } = report;
             let oldest_ms = partitions.iter().filter_map(|it| it.oldest_timestamp_ms).min();
             let age_ms = oldest_ms.and_then(|it| u64::try_from(now_ms.saturating_sub(it)).ok());
             (!partitions.is_empty()).then(|| QueueFigures {
@@ -425,6 +440,7 @@ impl QueueService {
                 filtered: outcomes.values().map(|it| it.filtered).sum(),
                 states: partitions.iter().map(v1::QueuePartition::state).collect(),
                 oldest_age: Duration::from_millis(age_ms.unwrap_or(0)),
+                stalled_for,
             })
         });
         figures.collect()
@@ -437,6 +453,7 @@ struct DescribedPartition {
     outcomes: v1::QueueOutcomes,
     workers: Vec<v1::QueueWorker>,
     handled: u64,
+    stall: Stall,
 }
 
 async fn describe_partition(
@@ -448,7 +465,8 @@ async fn describe_partition(
     if request.with_progress {
         partition.progress = Some(led.progress().await?);
     }
-    Ok(DescribedPartition { partition, outcomes, workers, handled: led.handled().await? })
+    let (handled, stall) = (led.handled().await?, led.stall().await?);
+    Ok(DescribedPartition { partition, outcomes, workers, handled, stall })
 }
 
 fn selection(queues: &[Arc<QueueView>], detail: Detail) -> DescribeQueues {

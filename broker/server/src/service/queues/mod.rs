@@ -6,7 +6,6 @@ mod dead_letter_users;
 pub(super) mod definitions;
 mod delivery;
 mod describe;
-mod holdings;
 mod kept_filters;
 mod operations;
 pub(super) mod previews;

@@ -21,6 +21,7 @@ use crate::cluster::{NodeId, QueueView};
 use crate::error::BrokerError;
 use crate::queues::{Availability, Demand, Sequel, Worker};
 use crate::service::CallError;
+use crate::service::leader_watch::LeaderWatch;
 
 /// A waiting request looks up the leaders and its permissions again at this interval.
 const WAIT_STEP: Duration = Duration::from_secs(1);
@@ -33,11 +34,13 @@ pub(crate) struct Received {
 }
 
 impl QueueService {
-    /// Locks and returns messages. Hold the reservation until they are sent.
+    /// Locks and returns messages. Hold the reservation until they are sent. `is_busy` states
+    /// that the worker holds other messages.
     pub(crate) async fn receive(
         &self,
         principal: &Principal,
         request: v1::QueueServiceReceiveRequest,
+        is_busy: bool,
     ) -> Result<(Received, Reservation), CallError> {
         let mut queue = self.queue_to_consume(principal, &request.queue, request.queue_id).await?;
         let count_max = count_or(request.count_max, 1, RECEIPTS_MAX)? as u64;
@@ -47,13 +50,14 @@ impl QueueService {
         let wanted_bytes = bytes_max(request.bytes_max);
         let stopping = self.cluster.watch_stopping();
         let mut seemed_ready = false;
+        let mut leaders = LeaderWatch::default();
         loop {
             let prepaid = self.quotas.prepay_read(principal, wanted_bytes).await?;
             self.reauthorize_worker(principal, &queue)?;
             let (memory, bytes_max) =
                 self.reserve_delivery(&queue.topic, prepaid.cap(wanted_bytes));
             let (worker, bytes_max) = (worker.to_string(), bytes_max as u64);
-            let demand = AcquireMessages { worker, count_max, bytes_max, is_idle: true };
+            let demand = AcquireMessages { worker, count_max, bytes_max, is_idle: true, is_busy };
             let acquired = self.acquire_anywhere(&queue, demand).await;
             let left = give_up_at.saturating_sub(self.clock.monotonic());
             let may_wait = !left.is_zero() && !*stopping.borrow();
@@ -76,6 +80,7 @@ impl QueueService {
             }
             seemed_ready = self.wait_until_ready(&queue, left.min(WAIT_STEP)).await;
             queue = self.queue(&queue.name, queue.id)?;
+            leaders.check(&self.node, &*self.queue_topic(&queue)?, self.clock.monotonic())?;
         }
     }
 
@@ -157,13 +162,18 @@ impl QueueService {
         let demand = Demand {
             count_max: size(acquire.count_max),
             bytes_max: size(acquire.bytes_max),
-            availability: if acquire.is_idle { Availability::IDLE } else { Availability::SERVED },
+            availability: Availability {
+                is_idle: acquire.is_idle && !acquire.is_busy,
+                is_response_empty: acquire.is_idle,
+                ..Availability::IDLE
+            },
             started_at: self.clock.monotonic(),
         };
         let first = self.queue_workers.next_turn(self.queue_topic(queue)?.partitions.len());
         let worker = Worker::request(&acquire.worker);
-        let (delivery, sequel) = self.acquire_here(queue, &worker, demand, first).await?;
-        let runs_alone = sequel == Sequel::Drain;
+        let (mut delivery, sequel) = self.acquire_here(queue, &worker, demand, first).await?;
+        // Between nodes, `must_drain` only keeps the sender from asking further nodes.
+        let runs_alone = std::mem::replace(&mut delivery.must_drain, sequel != Sequel::More);
         Ok(CallQueueResponse { delivery: Some(delivery), runs_alone, ..Default::default() })
     }
 

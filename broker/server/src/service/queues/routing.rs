@@ -6,15 +6,18 @@ use std::time::Duration;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use highwater_wire::internal::call_queue_request::Request;
-use highwater_wire::internal::{CallQueueRequest, CallQueueResponse, PurgeMessages};
+use highwater_wire::internal::{
+    CallQueueRequest, CallQueueResponse, PurgeMessages, SubscriberState,
+};
 use highwater_wire::v1;
 
 use super::operations::parse_selection;
 use super::{QueueService, select_partitions};
-use crate::cluster::{NodeId, PartitionView, QueueView, TopicView};
+use crate::cluster::{NodeId, QueueView, TopicView};
 use crate::error::BrokerError;
 use crate::queues::Worker;
 use crate::service::error::{from_leader, from_peer, invalid};
+use crate::service::leader_watch::live_leader;
 use crate::service::{CallError, wire_offset};
 
 /// The most partitions that one request calls at a time.
@@ -23,23 +26,16 @@ pub(super) const CONCURRENT_CALLS_MAX: usize = 64;
 const METADATA_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl QueueService {
-    /// Returns a partition's leader, unless it is known to be down.
-    pub(super) fn live_leader(&self, partition: &PartitionView) -> Option<NodeId> {
-        match self.node.replica(partition.group).is_some_and(|replica| replica.is_leader()) {
-            true => Some(self.node.id()),
-            false => self.node.leader_of(partition.group).filter(|id| self.node.is_alive(*id)),
-        }
-    }
-
     /// Returns the live leaders of a topic's partitions.
     pub(in crate::service) fn live_leaders(&self, topic: &TopicView) -> BTreeSet<NodeId> {
-        topic.partitions.iter().filter_map(|partition| self.live_leader(partition)).collect()
+        topic.partitions.iter().filter_map(|partition| live_leader(&self.node, partition)).collect()
     }
 
     /// Returns the partitions of `topic` that this node leads.
     pub(super) fn partitions_led(&self, topic: &TopicView) -> Vec<u32> {
         let led = (0..).zip(&topic.partitions);
-        let led = led.filter(|(_, partition)| self.live_leader(partition) == Some(self.node.id()));
+        let led =
+            led.filter(|(_, partition)| live_leader(&self.node, partition) == Some(self.node.id()));
         led.map(|(number, _)| number).collect()
     }
 
@@ -73,7 +69,7 @@ impl QueueService {
     ) -> Result<CallQueueResponse, CallError> {
         let topic = self.queue_topic(queue)?;
         select_partitions(&topic, Some(partition))?;
-        let leader = self.live_leader(&topic.partitions[partition as usize]);
+        let leader = live_leader(&self.node, &topic.partitions[partition as usize]);
         let leader = leader.ok_or(BrokerError::NotLeader { leader: None })?;
         self.call_node(leader, CallQueueRequest { partition, ..call_for(queue, request) }).await
     }
@@ -116,7 +112,8 @@ impl QueueService {
             Request::Describe(describe) => response.described = self.describe_here(describe).await,
             Request::AwaitReadyMs(wait_ms) => {
                 let mut ready = self.queues.watch_ready(queue()?.id);
-                let ready = ready.wait_for(|ready| !ready.is_empty()).map(|ready| ready.is_ok());
+                let ready =
+                    ready.wait_for(|supply| !supply.ready.is_empty()).map(|ready| ready.is_ok());
                 let wait = Duration::from_millis(wait_ms.into());
                 response.is_ready = tokio::time::timeout(wait, ready).await.unwrap_or(false);
             }
@@ -130,8 +127,9 @@ impl QueueService {
             }
             Request::Settle(settle) => {
                 let worker = Worker::request(&settle.worker);
+                let state = SubscriberState::Unspecified;
                 return self
-                    .settle_here(&*queue()?, call.partition, &worker, settle.settlements)
+                    .settle_here(&*queue()?, call.partition, &worker, settle.settlements, state)
                     .await;
             }
             Request::ListUnfinished(list) => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use highwater_wire::internal::call_queue_request::Request;
-use highwater_wire::internal::{CallQueueResponse, SettleMessages};
+use highwater_wire::internal::{CallQueueResponse, SettleMessages, SubscriberState};
 use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1::{self, SettleAction};
 
@@ -88,10 +88,18 @@ fn parse_action(settlement: &v1::Settlement) -> Result<Action, BrokerError> {
     }
 }
 
-fn parse_settlement(settlement: &v1::Settlement) -> Result<Settlement, BrokerError> {
+fn parse_settlement(
+    settlement: &v1::Settlement,
+    subscriber: SubscriberState,
+) -> Result<Settlement, BrokerError> {
+    let action = match (parse_action(settlement)?, subscriber) {
+        (Action::Retry { reason, .. }, SubscriberState::Unresponsive) => Action::Abandon { reason },
+        (Action::Release { .. }, SubscriberState::Reconnecting) => Action::Suspend,
+        (action, _) => action,
+    };
     let receipts: Result<_, BrokerError> =
         settlement.receipts.iter().map(receipts::parse).collect();
-    Ok(Settlement { action: parse_action(settlement)?, receipts: receipts? })
+    Ok(Settlement { action, receipts: receipts? })
 }
 
 /// Returns the failures in one partition's response to `sent`.
@@ -161,10 +169,12 @@ impl QueueService {
         partition: u32,
         worker: &Worker,
         settlements: Vec<v1::Settlement>,
+        subscriber: SubscriberState,
     ) -> BoxFuture<'static, Result<CallQueueResponse, BrokerError>> {
         let begin = || {
             self.faults.check(FaultPoint::Commit, &queue.topic)?;
-            let parsed = settlements.iter().map(parse_settlement).collect::<Result<_, _>>()?;
+            let parsed = settlements.iter().map(|it| parse_settlement(it, subscriber));
+            let parsed = parsed.collect::<Result<_, _>>()?;
             Ok::<_, BrokerError>(self.queues.partition(queue, partition)?.settle(worker, parsed))
         };
         let (settling, metrics) = (begin(), Arc::clone(&self.metrics));

@@ -3,27 +3,28 @@
 //! The protocol calls [`WorkSession::due`], which is safe to cancel, and then
 //! [`WorkSession::advance`], which is not.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use highwater_wire::internal::SubscriberState;
 use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1;
 use tokio::sync::watch;
 
 use super::delivery::{EMPTY_BACKOFF, bytes_max, parse_wait, payload_bytes};
-use super::holdings::Holdings;
 use super::settle::{SettleFailure, by_partition, failures, receipts};
 use super::{QueueService, worker_name};
 use crate::access::Principal;
 use crate::budget::Reservation;
 use crate::cluster::{QueueView, SharedView};
 use crate::error::BrokerError;
-use crate::queues::{Availability, Demand, Disconnect, Worker};
+use crate::queues::{Availability, Demand, Disconnect, Supply, Worker};
 use crate::service::error::invalid;
+use crate::service::leader_watch::{LeaderWatch, check_reachable};
 use crate::service::quotas::buckets::Limit;
 use crate::service::quotas::throttle::PrepaidQuota;
 
@@ -68,7 +69,7 @@ struct Pull {
     count_max: usize,
     bytes_max: u64,
     expires_at: Duration,
-    is_busy_elsewhere: bool,
+    availability: Availability,
     /// Whether the partitions have been asked for its messages, and have responded.
     is_attempted: bool,
     /// Set while the pull waits for the user's quota, which may outlast `expires_at`.
@@ -84,7 +85,7 @@ pub(crate) struct WorkSession {
     worker: Worker,
     stream_id: u64,
     views: watch::Receiver<Arc<SharedView>>,
-    ready: watch::Receiver<BTreeSet<u32>>,
+    supply: watch::Receiver<Supply>,
     assignment: v1::WorkAssignment,
     refresh_at: Duration,
     pull: Option<Pull>,
@@ -94,7 +95,7 @@ pub(crate) struct WorkSession {
     next_partition: u32,
     /// The end of the backoff after an empty delivery.
     resume_at: Duration,
-    holdings: Holdings,
+    leaders: LeaderWatch,
     settling: FuturesUnordered<BoxFuture<'static, Settled>>,
     pending_receipts: usize,
     events: VecDeque<WorkEvent>,
@@ -111,6 +112,7 @@ impl QueueService {
         open: &v1::WorkOpen,
     ) -> Result<WorkSession, BrokerError> {
         let queue = self.queue_to_consume(&principal, &open.queue, open.queue_id).await?;
+        check_reachable(&self.node, &*self.queue_topic(&queue)?).await?;
         let worker = Worker::stream(open.worker_id, worker_name(&principal, chosen_name(open)));
         self.start_session(queue, worker, Some(principal))
     }
@@ -137,14 +139,14 @@ impl QueueService {
         let mut session = WorkSession {
             stream_id,
             views: self.node.watch_shared_view(),
-            ready: self.queues.watch_ready(queue.id),
+            supply: self.queues.watch_ready(queue.id),
             assignment: v1::WorkAssignment::default(),
             refresh_at: Duration::ZERO,
             pull: None,
             is_announced: false,
             next_partition: 0,
             resume_at: Duration::ZERO,
-            holdings: Holdings::default(),
+            leaders: LeaderWatch::default(),
             settling: FuturesUnordered::new(),
             pending_receipts: 0,
             events: VecDeque::new(),
@@ -171,19 +173,23 @@ impl WorkSession {
     }
 
     /// Accepts a pull, which ends the previous one.
-    pub(crate) fn pull(&mut self, pull: &v1::WorkPull) -> Result<(), BrokerError> {
+    pub(crate) fn pull(
+        &mut self,
+        pull: &v1::WorkPull,
+        subscriber: SubscriberState,
+    ) -> Result<(), BrokerError> {
         let wait = parse_wait(pull.wait_ms_max)?;
         self.expire_pull();
-        self.verify_holdings();
-        if pull.count_max > 0 && !pull.is_busy_elsewhere {
-            self.holdings.end_drain_if_empty(self.service.clock.monotonic());
-        }
         self.is_announced = false;
         self.pull = Some(Pull {
             count_max: RECEIPTS_MAX.min(pull.count_max as usize),
             bytes_max: bytes_max(pull.bytes_max),
             expires_at: self.service.clock.monotonic() + wait,
-            is_busy_elsewhere: pull.is_busy_elsewhere,
+            availability: Availability {
+                is_idle: !pull.is_busy_elsewhere,
+                is_last_resort: subscriber == SubscriberState::Unresponsive,
+                ..Availability::IDLE
+            },
             is_attempted: false,
             prepaying: None,
         });
@@ -194,17 +200,23 @@ impl WorkSession {
     }
 
     /// Applies settlements. Their outcome becomes an event after the commit.
-    pub(crate) fn settle(&mut self, settle: v1::WorkSettle) -> Result<(), BrokerError> {
+    pub(crate) fn settle(
+        &mut self,
+        settle: v1::WorkSettle,
+        subscriber: SubscriberState,
+    ) -> Result<(), BrokerError> {
         let v1::WorkSettle { id, settlements } = settle;
         let receipt_count = receipts(&settlements).count();
-        let now = self.service.clock.monotonic();
         let mut parts = Vec::new();
         for (partition, settlements) in by_partition(settlements)? {
-            for settlement in &settlements {
-                self.holdings.settled(now, self.queue.settings.lock, settlement);
-            }
             let sent: Vec<v1::QueueReceipt> = receipts(&settlements).collect();
-            let part = self.service.settle_here(&self.queue, partition, &self.worker, settlements);
+            let part = self.service.settle_here(
+                &self.queue,
+                partition,
+                &self.worker,
+                settlements,
+                subscriber,
+            );
             parts.push(
                 part.map(|response| failures(sent.into_iter(), response.map_err(Into::into))),
             );
@@ -247,7 +259,6 @@ impl WorkSession {
             if let Some(step) = self.step_without_waiting(now) {
                 return Due(step);
             }
-            // The other deadlines, of `holdings`, need no more precision than the heartbeat.
             let pull_ends = self.pull.as_ref().map_or(Duration::ZERO, |pull| pull.expires_at);
             let deadlines =
                 [self.resume_at, self.refresh_at, pull_ends].into_iter().filter(|time| *time > now);
@@ -260,7 +271,7 @@ impl WorkSession {
                     return Due(Step::Acquire(prepaid));
                 }
                 Ok(()) = self.views.changed() => return Due(Step::Refresh),
-                Ok(()) = self.ready.changed() => {}
+                Ok(()) = self.supply.changed() => {}
                 () = tokio::time::sleep(wake_at.saturating_sub(now)) => {}
             }
         }
@@ -270,9 +281,7 @@ impl WorkSession {
         if now >= self.refresh_at {
             return Some(Step::Refresh);
         }
-        let is_busy_elsewhere = self.pull.as_ref().is_some_and(|pull| pull.is_busy_elsewhere);
-        let has_messages = !self.ready.borrow_and_update().is_empty()
-            && self.holdings.may_receive(now, is_busy_elsewhere);
+        let has_messages = !self.supply.borrow_and_update().ready.is_empty();
         let is_due = has_messages && now >= self.resume_at;
         match &mut self.pull {
             Some(Pull { prepaying: Some(_), .. }) => {}
@@ -303,12 +312,7 @@ impl WorkSession {
     pub(crate) async fn advance(&mut self, Due(step): Due) -> Result<(), BrokerError> {
         match step {
             Step::Acquire(prepaid) => self.acquire(prepaid?).await?,
-            Step::ExpirePull => {
-                if self.pull.as_ref().is_some_and(|pull| pull.is_busy_elsewhere) {
-                    self.back_off_while_draining();
-                }
-                self.expire_pull();
-            }
+            Step::ExpirePull => self.expire_pull(),
             Step::Announce => {
                 self.is_announced = true;
                 self.events.push_back(WorkEvent::Ready);
@@ -333,10 +337,8 @@ impl WorkSession {
         let (memory, bytes_max) =
             service.reserve_delivery(&queue.topic, prepaid.cap(pull.bytes_max));
         let started_at = service.clock.monotonic();
-        let is_idle = !pull.is_busy_elsewhere && self.holdings.is_empty(started_at);
-        let may_drain = self.holdings.may_drain(started_at, queue.settings.lock);
-        let availability = Availability { is_idle, may_drain, ..Availability::IDLE };
-        let demand = Demand { count_max: pull.count_max, bytes_max, availability, started_at };
+        let Pull { count_max, availability, .. } = pull;
+        let demand = Demand { count_max, bytes_max, availability, started_at };
         let worker = self.worker.clone();
         let acquired = service.acquire_here(&queue, &worker, demand, self.next_partition).await;
         if acquired.as_ref().is_err_and(|it| it.reason() == "REMOTE_UNAVAILABLE") {
@@ -346,16 +348,12 @@ impl WorkSession {
         let (delivery, _) = acquired?;
         service.quotas.reconcile(prepaid, || payload_bytes(&delivery.messages) as u64);
         let now = service.clock.monotonic();
-        self.holdings.delivered(now, &delivery);
-        if is_idle || (may_drain && !delivery.must_drain) {
-            self.holdings.forget_drains();
-        }
         match delivery.messages.last().and_then(|message| message.receipt) {
             Some(last) => self.next_partition = last.partition + 1,
             None if self.wrongly_seems_ready() => self.resume_at = now + EMPTY_BACKOFF,
             None => {}
         }
-        if delivery.messages.is_empty() && !delivery.must_drain {
+        if delivery.messages.is_empty() {
             self.pull = Some(Pull { is_attempted: true, prepaying: None, ..pull });
             return Ok(());
         }
@@ -381,21 +379,8 @@ impl WorkSession {
     /// Call it after an empty delivery. If other workers had taken the messages, the ready
     /// partitions would have changed.
     fn wrongly_seems_ready(&self) -> bool {
-        let ready = self.ready.borrow();
-        !ready.is_empty() && !ready.has_changed()
-    }
-
-    /// Delays the next announcement, which a worker that must drain would follow in vain.
-    fn back_off_while_draining(&mut self) {
-        let now = self.service.clock.monotonic();
-        if self.holdings.is_draining(now) {
-            self.resume_at = now + EMPTY_BACKOFF;
-        }
-    }
-
-    fn verify_holdings(&mut self) {
-        let has_locks = || self.service.queues.has_locks_of(self.queue.id, &self.worker);
-        self.holdings.verify(self.service.clock.monotonic(), has_locks);
+        let supply = self.supply.borrow();
+        !supply.ready.is_empty() && !supply.has_changed()
     }
 
     fn expire_pull(&mut self) {
@@ -410,16 +395,18 @@ impl WorkSession {
         self.events.push_back(WorkEvent::Settled(settled.id, settled.failures));
     }
 
-    /// Sends the assignment if it has changed. Fails if the queue or its topic was deleted.
+    /// Sends the assignment if it has changed. Fails if the queue or its topic was deleted, or if
+    /// this node is cut off.
     fn refresh(&mut self) -> Result<(), BrokerError> {
-        self.verify_holdings();
-        let service = &self.service;
-        self.refresh_at = service.clock.monotonic() + REFRESH_INTERVAL;
+        let (service, now) = (&self.service, self.service.clock.monotonic());
+        self.refresh_at = now + REFRESH_INTERVAL;
         self.queue = service.queue(&self.queue.name, self.queue.id)?;
+        let topic = service.queue_topic(&self.queue)?;
+        self.leaders.check(&service.node, &topic, now)?;
         let assignment = v1::WorkAssignment {
             broker: Some(service.cluster.broker_info()),
             queue: Some(service.queue_message(&self.queue)),
-            partitions: service.partitions_led(&*service.queue_topic(&self.queue)?),
+            partitions: service.partitions_led(&topic),
         };
         if assignment != self.assignment {
             self.events.push_back(WorkEvent::Assignment(assignment.clone()));

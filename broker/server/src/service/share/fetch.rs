@@ -21,7 +21,7 @@ use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, QueueId, QueueView};
 use crate::error::BrokerError;
-use crate::queues::{AcquiredRange, Availability, Demand, QueuePartition, Sequel};
+use crate::queues::{AcquiredRange, Availability, Demand, QueuePartition, Sequel, Supply};
 use crate::service::consume::poll::QUOTA_WAIT_MAX;
 use crate::service::quotas::buckets::Limit;
 use crate::service::share_queues::find_queue;
@@ -81,11 +81,11 @@ struct Source {
 }
 
 /// For each queue, the partitions that have messages to deliver.
-type Readiness = BTreeMap<QueueId, watch::Receiver<BTreeSet<u32>>>;
+type Readiness = BTreeMap<QueueId, watch::Receiver<Supply>>;
 
 impl Source {
     fn is_ready(&self, ready: &Readiness) -> bool {
-        ready[&self.queue.id].borrow().contains(&self.partition.number())
+        ready[&self.queue.id].borrow().ready.contains(&self.partition.number())
     }
 }
 
@@ -303,9 +303,9 @@ impl ShareService {
             return;
         };
         let bytes_max = before + prepaid.cap(space_left).max(1);
-        let mut must_drain = false;
+        let mut has_suspect = false;
         for source in sources {
-            if must_drain
+            if has_suspect
                 || fetch.is_full()
                 || fetch.bytes >= bytes_max
                 || fetch.session.ended.is_cancelled()
@@ -313,7 +313,7 @@ impl ShareService {
                 break;
             }
             match self.acquire_from(fetch, source, bytes_max - fetch.bytes).await {
-                Ok(has_poison) => must_drain = has_poison,
+                Ok(is_suspect) => has_suspect = is_suspect,
                 // The messages stay ready, and the fetch tries again until its deadline.
                 Err(BrokerError::NotCached { .. } | BrokerError::RemoteUnavailable { .. }) => {}
                 Err(error) => {
@@ -322,7 +322,7 @@ impl ShareService {
                 }
             }
         }
-        fetch.is_complete |= fetch.bytes >= bytes_max || (must_drain && fetch.records > 0);
+        fetch.is_complete |= fetch.bytes >= bytes_max || (has_suspect && fetch.records > 0);
         // A short wait may only mean that another read had not returned its unused quota yet.
         let remaining = self.quotas.reconcile(prepaid, || fetch.bytes - before).remaining;
         fetch.throttle = Throttle { waited: Duration::ZERO, remaining };
@@ -362,7 +362,7 @@ impl ShareService {
                 is_response_empty: fetch.records == 0,
                 accepts_last_delivery: !fetch.bounds.merges_responses
                     || source.turns.is_own(self.clock.wall_ms()),
-                may_drain: true,
+                is_last_resort: false,
             },
         };
         let worker = &fetch.session.holder.worker;

@@ -138,7 +138,8 @@ pub(super) async fn receive(
         worker: parameters.text("worker").unwrap_or_default().to_owned(),
         ..Default::default()
     };
-    let (received, memory) = web.service.queues().receive(&caller.principal, request).await?;
+    let (received, memory) =
+        web.service.queues().receive(&caller.principal, request, false).await?;
     let v1::QueueServiceReceiveResponse { topic, messages, lock_ms, .. } = received.response;
     let (mut deliveries, mut records): (Vec<_>, VecDeque<_>) = messages
         .into_iter()

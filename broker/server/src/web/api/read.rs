@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use highwater_filter::Filter;
+use highwater_filter::{Filter, FilterError};
 use highwater_wire::{media_type, v1};
 use serde::Deserialize;
 
@@ -60,7 +60,8 @@ pub(super) async fn read(
         return page(&web, &caller, &topic, &parameters).await;
     }
     let parameters = Parameters::read(query(&head.uri), &STREAM_PARAMETERS)?;
-    let (filter, format) = (filter(&parameters)?, event_format(&parameters)?);
+    let (filter, format) =
+        (filter(&parameters, Filter::parse_for_stream)?, event_format(&parameters)?);
     let decoder = schema_decoder(&parameters)?;
     let last = head.headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
     let cursor = match last {
@@ -91,8 +92,11 @@ fn wants_page(headers: &HeaderMap, has_page_parameter: bool) -> Result<bool, Htt
     }
 }
 
-fn filter(parameters: &Parameters) -> Result<Filter, HttpError> {
-    let filter = Filter::parse(parameters.text("filter").unwrap_or_default());
+fn filter(
+    parameters: &Parameters,
+    parse: fn(&str) -> Result<Filter, FilterError>,
+) -> Result<Filter, HttpError> {
+    let filter = parse(parameters.text("filter").unwrap_or_default());
     filter.map_err(|error| HttpError::invalid("filter", error.to_string()))
 }
 
@@ -111,7 +115,7 @@ async fn page(
     topic: &str,
     parameters: &Parameters,
 ) -> Result<Response, HttpError> {
-    let (filter, format) = (filter(parameters)?, event_format(parameters)?);
+    let (filter, format) = (filter(parameters, Filter::parse)?, event_format(parameters)?);
     let (decoder, records_max) = (schema_decoder(parameters)?, page_size(parameters)?);
     let wait = duration_parameter(parameters, "wait")?.unwrap_or_default();
     let cursor = web.cursor(caller, topic, parameters, positions::start()).await?;

@@ -121,3 +121,22 @@ fn a_slow_shutdown_costs_no_delivery() {
         assert_eq!(counts_of(&partition.take(3)), [1, 1, 1]);
     }
 }
+
+#[test]
+fn a_suspended_lock_outlasts_its_stream_and_its_leader_and_costs_no_delivery() {
+    let ends: [fn(&mut TestPartition); 3] =
+        [|_| {}, TestPartition::transfer, TestPartition::fail_over];
+    for end in ends {
+        let mut partition = with_limit(2, 10);
+        partition.alter(|settings| settings.lock = 10 * SECOND);
+        let held = partition.take(1);
+        held.iter().for_each(|it| _ = partition.act(Action::Suspend, *it));
+        partition.queue().disconnect(&worker(1), Disconnect::Clean);
+        end(&mut partition);
+        partition.wait(9 * SECOND);
+        assert_eq!(offsets(&partition.take(2)), NONE);
+        assert_eq!(partition.settle(&worker(3), retry(), held[0].receipt), Outcome::Done);
+        partition.wait(3 * SECOND);
+        assert_eq!(counts_of(&partition.take(2)), [2, 1]);
+    }
+}

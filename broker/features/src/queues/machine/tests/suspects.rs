@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::queues::machine::Next;
+use crate::queues::machine::isolate::SHARED_CRASHES_MAX;
 
 /// A way in which a worker fails all that it holds.
 type Failure = fn(&mut TestPartition, &Worker, &[Delivery]);
@@ -84,8 +85,8 @@ fn retries_do_not_cost_a_stream_its_concurrency() {
     partition.handle(&retry());
     partition.alter(|settings| settings.max_deliveries = 2);
     for offset in 0..2 {
-        let (deliveries, must_drain) = partition.acquire_from(QUEUE, &worker(1), 10);
-        assert_eq!((offsets(&deliveries), must_drain), (vec![offset], false));
+        let (deliveries, runs_alone) = partition.acquire_from(QUEUE, &worker(1), 10);
+        assert_eq!((offsets(&deliveries), runs_alone), (vec![offset], false));
     }
 }
 
@@ -97,7 +98,7 @@ fn a_last_delivery_waits_for_an_empty_response_and_for_its_turn() {
     assert_eq!(next(Worker::request("curl"), Availability::SERVED), Next::Respond);
     let out_of_turn = Availability { accepts_last_delivery: false, ..Availability::IDLE };
     assert_eq!(next(Worker::member("a"), out_of_turn), Next::Nothing);
-    assert_eq!(next(Worker::member("a"), Availability::SERVED), Next::Drain);
+    assert_eq!(next(Worker::member("a"), Availability::SERVED), Next::Nothing);
     assert_eq!(next(Worker::member("a"), Availability::IDLE), Next::ReadAlone(0));
 }
 
@@ -157,11 +158,72 @@ fn a_hung_message_keeps_others_from_its_worker_for_one_lock() {
     assert_eq!(offsets(&partition.take(1)), [1]);
 }
 
+/// Gives a worker the next suspect beside a message of another partition, and crashes it.
+fn crash_busy_worker(partition: &mut TestPartition, id: u64) -> Option<u32> {
+    let busy = Availability { is_idle: false, ..Availability::IDLE };
+    partition.wait(SECOND);
+    let (Next::Read(offsets) | Next::ReadSuspects(offsets)) =
+        partition.queue().next(&worker(id), busy, None, 10)
+    else {
+        return None;
+    };
+    let count = partition.queue().deliver(&worker(id), &offsets, false)[0].count;
+    partition.queue().disconnect(&worker(id), Disconnect::Lost);
+    partition.commit_all();
+    Some(count)
+}
+
 #[test]
-fn a_worker_that_cannot_drain_gets_the_other_messages() {
-    let mut partition = after_two_lost_workers(1);
-    let busy = Availability { is_idle: false, may_drain: false, ..Availability::IDLE };
-    assert_eq!(partition.queue().next(&worker(1), busy, None, 10), Next::Nothing);
+fn suspects_wait_for_an_idle_worker_only_briefly_and_one_after_another() {
+    let mut partition = after_two_lost_workers(2);
     partition.publish([""]);
-    assert_eq!(partition.queue().next(&worker(1), busy, None, 10), Next::Read(vec![1]));
+    let busy = Availability { is_idle: false, ..Availability::IDLE };
+    assert_eq!(partition.queue().next(&worker(2), busy, None, 10), Next::Read(vec![2]));
+    partition.wait(SECOND);
+    assert_eq!(partition.queue().next(&worker(2), busy, None, 10), Next::ReadSuspects(vec![0]));
+    partition.queue().deliver(&worker(2), &[0], false);
+    assert_eq!(partition.queue().next(&worker(2), busy, None, 10), Next::Read(vec![2]));
+}
+
+#[test]
+fn a_shared_crash_exhausts_a_message_only_at_the_ceiling() {
+    for (limit, expected) in [(1, 1), (3, 3 + SHARED_CRASHES_MAX)] {
+        let mut partition = without_backoff(1, limit);
+        let last = (1..).map_while(|id| crash_busy_worker(&mut partition, id)).last();
+        assert_eq!((last, partition.counts().stuck), (Some(expected), 1));
+    }
+}
+
+#[test]
+fn an_innocent_suspect_survives_the_crash_of_a_busy_worker() {
+    let mut partition = without_backoff(1, 3);
+    assert_eq!([1, 2, 3].map(|id| crash_busy_worker(&mut partition, id)), [1, 2, 3].map(Some));
+    assert_eq!(partition.handle(&Action::Acknowledge), [0]);
+}
+
+#[test]
+fn the_suspect_that_preceded_a_crash_most_closely_returns_first() {
+    let mut partition = after_two_lost_workers(2);
+    let long = partition.take(1)[0];
+    for _ in 0..3 {
+        partition.wait(SECOND / 2);
+        partition.settle(&worker(1), Action::Extend, long.receipt);
+    }
+    assert_eq!(offsets(&partition.take(1)), [1]);
+    partition.queue().disconnect(&worker(1), Disconnect::Lost);
+    partition.commit_all();
+    assert_eq!(offsets(&partition.take(2)), [1]);
+}
+
+#[test]
+fn a_worker_of_last_resort_gets_only_what_no_other_requests() {
+    let mut partition = without_backoff(3, 10);
+    let last_resort = Availability { is_last_resort: true, ..Availability::IDLE };
+    for _ in 0..2 {
+        partition.acquire(&worker(2), 1);
+        assert_eq!(partition.queue().next(&worker(1), last_resort, None, 1), Next::Nothing);
+        partition.wait(SECOND * 2 / 5);
+    }
+    partition.wait(SECOND / 10);
+    assert_eq!(partition.queue().next(&worker(1), last_resort, None, 1), Next::Read(vec![2]));
 }

@@ -63,14 +63,19 @@ impl InspectionService {
             if queue.settings.dead_letter_target().is_some() && it.summary.partitions_missing == 0 {
                 with_letters.push(Arc::clone(queue));
             }
-            if counts.ready > 0 && !matches!(it.summary.state(), State::Paused | State::NoWorkers) {
+            if counts.ready > 0 && it.summary.state() != State::Paused {
                 with_backlog.push(Arc::clone(queue));
             }
         }
-        let (waiting, blocked) = futures::join!(
+        let (waiting, blocked, stalls) = futures::join!(
             self.queue_service.count_waiting_letters(&with_letters),
-            self.blocked_queues(&with_backlog)
+            self.blocked_queues(&with_backlog),
+            self.queue_service.explain_stalls(&with_backlog)
         );
+        findings.extend(with_backlog.iter().zip(stalls).filter_map(|(queue, stall)| {
+            let finding = Finding::about(Kind::QueueStalled, Resource::Queue(&queue.name), &stall?);
+            Some(finding.command("queue describe"))
+        }));
         for (queue, waiting) in with_letters.iter().zip(waiting) {
             let finding = letter_finding(
                 Kind::QueueDeadLetters,

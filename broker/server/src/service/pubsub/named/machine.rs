@@ -3,11 +3,13 @@
 //!
 //! This is a state machine: its driver supplies the time and the responses, and sends the requests.
 //!
-//! - The client never has more than `in_flight_max` events that are neither settled nor lost.
-//! - An event that a leader has locked for the stream is renewed until it is settled, released or
-//!   lost, or the stream breaks. One that the client never got is released without a failure.
+//! - The client gets no event while it has `in_flight_max` that are neither settled nor lost.
+//! - An event that a leader has locked for the stream is renewed until it is settled, released,
+//!   overdue or lost, or the stream breaks. One that the client never got is released without a
+//!   failure.
 //! - A response has the events of one pull only, because leaders keep suspects apart by response.
 
+mod deadlines;
 mod pulls;
 mod settlements;
 #[cfg(test)]
@@ -18,9 +20,12 @@ use std::collections::hash_map::Entry;
 use std::time::Duration;
 
 use foldhash::HashMap;
-use highwater_wire::v1::work_request::Message as Request;
+use highwater_wire::internal::link_request::Message as Request;
+use highwater_wire::internal::{LinkRequest, SubscriberState};
+use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1::{self, QueueReceipt, SettleAction};
 
+use self::deadlines::Deadlines;
 use self::pulls::Pulls;
 use self::settlements::{Renewal, SETTLE_TIMEOUT, Settlements};
 use super::receipts::{self, Action, RecentReceipts, ValidSettlement};
@@ -43,9 +48,6 @@ const RESPONSE_RECEIPTS_MAX: usize = 5_000;
 const DELIVERY_OVERHEAD_BYTES: usize = 128;
 /// How long the client of a stopping node may still settle its events.
 const STOP_GRACE: Duration = Duration::from_millis(500);
-/// When the node ends a stream, its events return after this delay. The client may still be handling
-/// them, and can acknowledge them on its next stream.
-const INTERRUPTED_DELAY_MS: u32 = 1_000;
 /// How long a stream that the node ends, or that broke, waits for its last settlements.
 const INTERRUPTED_WAIT_MAX: Duration = Duration::from_secs(2);
 const BROKEN_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -53,11 +55,13 @@ const BROKEN_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Why a stream ends, which decides what happens to the events that its client holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// The client closed its sending side. They are released.
+    /// The client closed its sending side. They are released, unless the stream has a deadline: a
+    /// proxy may report a crash in this way.
     Closed,
-    /// The node stops. The client has a moment to settle them, and the rest are released.
+    /// The node stops. The client has a moment to settle them, and is then interrupted.
     Stopping,
-    /// The node ends the stream, through no fault of the events. They are released.
+    /// The node ends the stream, through no fault of the events. The client may still be handling
+    /// them, so they stay locked for its next stream.
     Interrupted,
     /// The client is gone or broke the protocol. Each counts a failure, unless it is settled soon.
     Broken,
@@ -83,7 +87,10 @@ enum Phase {
 #[derive(Debug)]
 struct Lock {
     is_sent: bool,
+    /// 0 for an event of an earlier stream.
+    attempt: u32,
     confirmed_at: Duration,
+    deadline: Option<Duration>,
 }
 
 /// The events of one pull that the client has not got yet. Never empty.
@@ -118,6 +125,8 @@ pub(super) struct QueueTraits {
     pub(super) partitions: u32,
     /// Whether no delivery depends on an acknowledgement.
     pub(super) may_defer_acks: bool,
+    pub(super) lock_ms: u32,
+    pub(super) max_deliveries: u32,
 }
 
 /// The state of one stream.
@@ -139,12 +148,17 @@ pub(super) struct Machine {
     returned: RecentReceipts,
     renewal_interval: Duration,
     renew_at: Duration,
+    deadlines: Deadlines,
     pulls: Pulls,
     settlements: Settlements,
 }
 
 impl Machine {
-    pub(super) fn new(queue_id: QueueId, in_flight_max: usize) -> Self {
+    pub(super) fn new(
+        queue_id: QueueId,
+        in_flight_max: usize,
+        ack_deadline: Option<Duration>,
+    ) -> Self {
         Self {
             queue_id,
             queue: QueueTraits::default(),
@@ -157,8 +171,18 @@ impl Machine {
             returned: RecentReceipts::default(),
             renewal_interval: RENEWAL_INTERVAL_MAX,
             renew_at: Duration::ZERO,
+            deadlines: Deadlines::new(ack_deadline),
             pulls: Pulls::new(in_flight_max),
             settlements: Settlements::default(),
+        }
+    }
+
+    /// Returns how many events the client may hold.
+    fn slots(&self) -> usize {
+        match self.deadlines.is_unresponsive() {
+            // An event that may not be delivered twice would not survive being a probe.
+            true => usize::from(self.queue.max_deliveries > 1),
+            false => self.in_flight_max,
         }
     }
 
@@ -193,12 +217,15 @@ impl Machine {
         let mut messages = delivery.messages;
         let Some(memory) = memory.filter(|_| is_wanted && self.phase == Phase::Delivering) else {
             let receipts = messages.iter().filter_map(|message| message.receipt);
-            return receipts.for_each(|receipt| self.release(now, receipt, 0));
+            return receipts.for_each(|receipt| self.release(now, receipt));
         };
         let had_locks = !self.locks.is_empty();
+        // This one passes only if the client does not read. Sending an event starts it again.
+        let deadline = self.deadlines.start(now, None);
         messages.retain(|message| match message.receipt.map(|it| self.locks.entry(it)) {
             Some(Entry::Vacant(entry)) => {
-                entry.insert(Lock { is_sent: false, confirmed_at: now });
+                let attempt = message.delivery_count;
+                entry.insert(Lock { is_sent: false, attempt, confirmed_at: now, deadline });
                 true
             }
             _ => false,
@@ -233,23 +260,75 @@ impl Machine {
     /// Takes the settlements of one request. Their leaders judge the receipts, also those of an
     /// earlier stream.
     pub(super) fn settle(&mut self, now: Duration, settlements: Vec<ValidSettlement>) {
-        self.settlements.on_client_request(now);
+        if self.deadlines.is_unresponsive() {
+            // The waiting pulls ask for probes.
+            self.pulls.cancel_waiting(now);
+        }
+        self.deadlines.on_request(now);
+        if !settlements.is_empty() {
+            self.settlements.on_client_request(now);
+        }
         for ValidSettlement { text, queue_id, receipt, action } in settlements {
             let is_known = receipt.partition < self.queue.partitions
                 || self.settlements.has_route(receipt.partition);
             // A leader would take an acknowledgement for a late one, and undo the first outcome.
             let is_repeat = self.returned.contains(&receipt) && !self.locks.contains_key(&receipt);
-            if queue_id == self.queue_id && is_known && !is_repeat {
+            if queue_id != self.queue_id || !is_known || is_repeat {
+                self.settlements.reports.lost.push_back(text);
+            } else if action.kind == SettleAction::Extend {
+                if !self.extend(now, receipt, action.delay_ms.map(Duration::from_millis)) {
+                    self.settlements.reports.lost.push_back(text);
+                }
+            } else {
                 if action.kind != SettleAction::Acknowledge {
                     self.returned.insert(receipt);
                 }
                 self.unlock(receipt);
                 self.settlements.add(now, receipt, action, Some(text));
-            } else {
-                self.settlements.reports.lost.push_back(text);
             }
         }
         self.drop_unlocked_arrivals();
+    }
+
+    /// Restarts an event's deadline. If the event is from an earlier stream, the next renewal shows
+    /// whether its lock still holds. Returns false if the stream has no room for it.
+    fn extend(&mut self, now: Duration, receipt: QueueReceipt, duration: Option<Duration>) -> bool {
+        let deadline = self.deadlines.start(now, duration);
+        let has_room = self.locks.len() < self.in_flight_max + RECEIPTS_MAX;
+        match self.locks.entry(receipt) {
+            Entry::Occupied(mut lock) => lock.get_mut().deadline = deadline,
+            Entry::Vacant(entry) if has_room => {
+                entry.insert(Lock { is_sent: true, attempt: 0, confirmed_at: now, deadline });
+                self.sent += 1;
+                self.renew_at = now;
+            }
+            Entry::Vacant(_) => return false,
+        }
+        true
+    }
+
+    /// Gives up the events whose deadlines have passed.
+    fn expire(&mut self, now: Duration) {
+        if self.deadlines.next().is_none_or(|next| now < next) {
+            return;
+        }
+        let is_overdue = |lock: &Lock| lock.deadline.is_some_and(|deadline| deadline <= now);
+        let judge = |lock: &Lock| match lock.is_sent {
+            true => self.deadlines.judge(now, lock.attempt, self.sent, self.queue.max_deliveries),
+            false => Action::new(SettleAction::Release, 0),
+        };
+        let overdue = self.locks.iter().filter(|(_, lock)| is_overdue(lock));
+        let overdue: Vec<_> = overdue.map(|(receipt, lock)| (*receipt, judge(lock))).collect();
+        if !overdue.is_empty() {
+            self.deadlines.on_missed();
+            self.pulls.cancel_waiting(now);
+        }
+        for (receipt, action) in overdue {
+            self.lose(receipt);
+            self.settlements.add(now, receipt, action, None);
+        }
+        self.drop_unlocked_arrivals();
+        self.deadlines.set_next(now, self.locks.values().filter_map(|lock| lock.deadline).min());
     }
 
     /// Stops renewing a lock. Returns whether the client had its event.
@@ -265,9 +344,9 @@ impl Machine {
         }
     }
 
-    fn release(&mut self, now: Duration, receipt: QueueReceipt, delay_ms: u32) {
+    fn release(&mut self, now: Duration, receipt: QueueReceipt) {
         self.unlock(receipt);
-        self.settlements.add(now, receipt, Action::new(SettleAction::Release, delay_ms), None);
+        self.settlements.add(now, receipt, Action::new(SettleAction::Release, 0), None);
     }
 
     fn unsent(&self) -> usize {
@@ -290,7 +369,7 @@ impl Machine {
     fn release_unsent(&mut self, now: Duration, count: usize) {
         let messages = self.arrivals.iter().flat_map(|arrival| &arrival.messages);
         let latest: Vec<_> = messages.rev().take(count).filter_map(|it| it.receipt).collect();
-        latest.into_iter().rev().for_each(|receipt| self.release(now, receipt, 0));
+        latest.into_iter().rev().for_each(|receipt| self.release(now, receipt));
         self.drop_unlocked_arrivals();
     }
 
@@ -306,17 +385,24 @@ impl Machine {
             };
         self.phase = match (self.phase, ending) {
             (Phase::Delivering, Ending::Stopping) => Phase::Stopping { until: now + STOP_GRACE },
-            (Phase::Delivering, Ending::Closed) => {
-                self.release_held(now, 0);
+            (Phase::Delivering, Ending::Closed)
+                if self.sent == 0 || !self.deadlines.has_default() =>
+            {
+                self.settle_held(now, &Action::new(SettleAction::Release, 0));
                 Phase::Flushing { until, is_clean: true }
             }
-            (Phase::Delivering, Ending::Broken) => {
+            (Phase::Delivering, Ending::Closed | Ending::Broken) => {
                 self.locks.clear();
                 self.sent = 0;
                 Phase::Flushing { until, is_clean: false }
             }
             (Phase::Delivering, Ending::Interrupted) | (Phase::Stopping { .. }, _) => {
-                self.release_held(now, INTERRUPTED_DELAY_MS);
+                // An older leader only delays the events, which also keeps their order.
+                let release = Action::new(SettleAction::Release, self.queue.lock_ms);
+                self.settle_held(
+                    now,
+                    &Action { subscriber: SubscriberState::Reconnecting, ..release },
+                );
                 Phase::Flushing { until: now + INTERRUPTED_WAIT_MAX, is_clean: true }
             }
             (Phase::Flushing { until: earlier, is_clean }, _) => {
@@ -326,10 +412,12 @@ impl Machine {
         };
     }
 
-    /// Releases each lock by its receipt. Closing the links would miss one whose leader is changing.
-    fn release_held(&mut self, now: Duration, delay_ms: u32) {
-        let held: Vec<QueueReceipt> = self.locks.keys().copied().collect();
-        held.into_iter().for_each(|receipt| self.release(now, receipt, delay_ms));
+    /// Settles each lock by its receipt. Closing the links would miss one whose leader is changing.
+    fn settle_held(&mut self, now: Duration, action: &Action) {
+        self.sent = 0;
+        for (receipt, _) in self.locks.drain() {
+            self.settlements.add(now, receipt, action.clone(), None);
+        }
     }
 
     /// Ends the stream now, and reports the pending settlements as lost.
@@ -357,12 +445,13 @@ impl Machine {
         &mut self,
         now: Duration,
         may_pull: bool,
-    ) -> impl Iterator<Item = (NodeId, Request)> {
+    ) -> impl Iterator<Item = (NodeId, LinkRequest)> {
         if let Phase::Stopping { until } = self.phase
             && (now >= until || self.locks.is_empty())
         {
             self.end(now, Ending::Interrupted);
         }
+        self.expire(now);
         self.release_surplus(now);
         self.renew(now);
         let is_delivering = self.phase == Phase::Delivering;
@@ -370,7 +459,7 @@ impl Machine {
         self.settlements.send(now, may_defer);
         // An event that has a slot and still waits means that the client is not reading.
         if is_delivering && may_pull && !self.has_deliveries() {
-            self.pulls.pull(now, self.locks.len());
+            self.pulls.pull(now, self.slots(), self.locks.len());
         }
         if let Phase::Flushing { until, .. } = self.phase
             && (now >= until || (self.settlements.is_empty() && now >= self.pulls.answered_at()))
@@ -378,12 +467,21 @@ impl Machine {
             self.abort(now);
         }
         // A leader must learn of the settlements before a pull claims that the client is idle.
-        let settles = self.settlements.take_requests().map(|(to, it)| (to, Request::Settle(it)));
-        settles.chain(self.pulls.take_requests().map(|(to, it)| (to, Request::Pull(it))))
+        let puller = match self.deadlines.is_unresponsive() {
+            true => SubscriberState::Unresponsive,
+            false => SubscriberState::Unspecified,
+        };
+        let settles = self.settlements.take_requests();
+        let settles = settles.map(|(to, settle, state)| (to, Request::Settle(settle), state));
+        let pulls = self.pulls.take_requests();
+        let pulls = pulls.map(move |(to, pull)| (to, Request::Pull(pull), puller));
+        settles.chain(pulls).map(|(to, message, state)| {
+            (to, LinkRequest { message: Some(message), subscriber: state.into() })
+        })
     }
 
     fn release_surplus(&mut self, now: Duration) {
-        let surplus = self.locks.len().saturating_sub(self.in_flight_max);
+        let surplus = self.locks.len().saturating_sub(self.slots().max(self.sent));
         if surplus == 0 {
             self.release_surplus_at = None;
         } else if now >= *self.release_surplus_at.get_or_insert(now + SURPLUS_WAIT_MAX) {
@@ -412,13 +510,14 @@ impl Machine {
             Phase::Flushing { until, .. } => (Some(until), Some(self.pulls.answered_at())),
         };
         let renewal = (!self.locks.is_empty()).then_some(self.renew_at);
-        let own = [phase, answered, renewal, self.release_surplus_at].into_iter().flatten();
+        let own = [phase, answered, renewal, self.release_surplus_at, self.deadlines.next()];
+        let own = own.into_iter().flatten();
         let all = own.chain(self.pulls.deadlines()).chain(self.settlements.deadlines());
         all.filter(|deadline| *deadline > now).min()
     }
 
     fn has_deliveries(&self) -> bool {
-        !self.arrivals.is_empty() && self.sent < self.in_flight_max
+        !self.arrivals.is_empty() && self.sent < self.slots()
     }
 
     pub(super) fn has_output(&self) -> bool {
@@ -426,13 +525,14 @@ impl Machine {
     }
 
     /// Returns the next response. From now on, the client holds its events.
-    pub(super) fn take_output(&mut self) -> Option<Output> {
+    pub(super) fn take_output(&mut self, now: Duration) -> Option<Output> {
         if !self.has_output() {
             return None;
         }
         let take = |receipts: &mut VecDeque<String>| -> Vec<String> {
             receipts.drain(..receipts.len().min(RESPONSE_RECEIPTS_MAX)).collect()
         };
+        let slots = self.slots();
         let reports = &mut self.settlements.reports;
         let (settled, lost) = (take(&mut reports.settled), take(&mut reports.lost));
         let has_reports = !(settled.is_empty() && lost.is_empty());
@@ -442,7 +542,7 @@ impl Machine {
             return Some(output);
         };
         let mut bytes = 0;
-        while self.sent < self.in_flight_max
+        while self.sent < slots
             && let Some(message) = arrival.messages.front()
         {
             bytes += message.record.as_ref().map_or(0, memory_bytes) + DELIVERY_OVERHEAD_BYTES;
@@ -450,7 +550,9 @@ impl Machine {
                 break;
             }
             let lock = message.receipt.and_then(|receipt| self.locks.get_mut(&receipt));
-            lock.expect("an event that has arrived has a lock").is_sent = true;
+            let lock = lock.expect("an event that has arrived has a lock");
+            (lock.is_sent, lock.deadline) = (true, self.deadlines.start(now, None));
+            self.deadlines.on_sent();
             self.sent += 1;
             output.messages.extend(arrival.messages.pop_front());
         }
@@ -463,7 +565,8 @@ impl Machine {
 
     #[cfg(test)]
     fn check_invariants(&self) {
-        assert!(self.sent <= self.in_flight_max);
+        let is_own = |lock: &&Lock| lock.is_sent && lock.attempt > 0;
+        assert!(self.locks.values().filter(is_own).count() <= self.in_flight_max);
         assert_eq!(self.sent, self.locks.values().filter(|lock| lock.is_sent).count());
         assert_eq!(self.sent + self.unsent(), self.locks.len());
         assert!(self.arrivals.iter().all(|arrival| !arrival.messages.is_empty()));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Buf, BufMut};
+use highwater_wire::internal::SubscriberState;
 use highwater_wire::pubsub::v1::{Outcome, Settlement};
 use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1::{QueueReceipt, SettleAction};
@@ -28,11 +29,14 @@ pub(super) struct Action {
     pub(super) kind: SettleAction,
     pub(super) reason: String,
     pub(super) delay_ms: Option<u64>,
+    /// Set if the node acts in place of the client.
+    pub(super) subscriber: SubscriberState,
 }
 
 impl Action {
     pub(super) fn new(kind: SettleAction, delay_ms: u32) -> Self {
-        Self { kind, reason: String::new(), delay_ms: (delay_ms > 0).then_some(delay_ms.into()) }
+        let delay_ms = (delay_ms > 0).then_some(delay_ms.into());
+        Self { kind, reason: String::new(), delay_ms, subscriber: SubscriberState::Unspecified }
     }
 }
 
@@ -113,22 +117,20 @@ fn validate_one(settlement: Settlement) -> Result<ValidSettlement, BrokerError> 
         Ok(Outcome::Retry) => SettleAction::Retry,
         Ok(Outcome::Reject) => SettleAction::Reject,
         Ok(Outcome::Postpone) => SettleAction::Release,
+        Ok(Outcome::Extend) => SettleAction::Extend,
         _ => {
-            let why = format!("{outcome} is not ACKNOWLEDGE, RETRY, REJECT or POSTPONE");
+            let why = format!("{outcome} is not ACKNOWLEDGE, RETRY, REJECT, POSTPONE or EXTEND");
             return Err(invalid("outcome", why));
         }
     };
-    if delay_ms > 0 {
-        if !matches!(kind, SettleAction::Retry | SettleAction::Release) {
-            return Err(invalid("delay_ms", "applies only to RETRY and POSTPONE"));
-        }
-        check_settle_delay("delay_ms", kind, Duration::from_millis(delay_ms.into()))?;
+    if delay_ms > 0 && matches!(kind, SettleAction::Acknowledge | SettleAction::Reject) {
+        return Err(invalid("delay_ms", "applies only to RETRY, POSTPONE and EXTEND"));
     }
-    if !reason.is_empty() && !matches!(kind, SettleAction::Retry | SettleAction::Reject) {
-        return Err(invalid("reason", "applies only to RETRY and REJECT"));
-    }
+    check_settle_delay("delay_ms", SettleAction::Retry, Duration::from_millis(delay_ms.into()))?;
     check_max("reason", reason.len(), SENT_REASON_BYTES_MAX)?;
-    let reason = reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
+    let is_failure = matches!(kind, SettleAction::Retry | SettleAction::Reject);
+    let stored_bytes = if is_failure { reason.floor_char_boundary(REASON_BYTES_MAX) } else { 0 };
+    let reason = reason[..stored_bytes].to_owned();
     let action = Action { reason, ..Action::new(kind, delay_ms) };
     Ok(ValidSettlement { text, queue_id, receipt, action })
 }
@@ -173,7 +175,7 @@ mod tests {
             (settlement(Outcome::Retry, |it| it.outcome = 99), "outcome"),
             (settlement(Outcome::Reject, |it| it.delay_ms = 1), "delay_ms"),
             (settlement(Outcome::Postpone, |it| it.delay_ms = u32::MAX), "delay_ms"),
-            (settlement(Outcome::Postpone, |it| it.reason = "busy".into()), "reason"),
+            (settlement(Outcome::Extend, |it| it.delay_ms = u32::MAX), "delay_ms"),
             (settlement(Outcome::Retry, |it| it.reason = "x".repeat(65 << 10)), "reason"),
         ];
         for (settlement, field) in cases {

@@ -52,9 +52,10 @@ pub(super) async fn show(
         return Ok(frame::tab(&web, &caller, &queue, "Overview", state));
     }
     let transactions = blocking_transactions(&web, &caller, &queue.topic, &partitions).await;
-    let (messages, history) = tokio::join!(
+    let (messages, history, stall) = tokio::join!(
         unfinished(&web, &caller, &queue),
         web.service.monitoring().history(&caller.principal, Subject::Queue(&name)),
+        web.service.queues().explain_stall(&caller.principal, &name),
     );
     let (messages, history, counts) = (messages?, history?, summary.counts.unwrap_or_default());
     let sum =
@@ -65,6 +66,7 @@ pub(super) async fn show(
         (outcome)
         div id="queue" data-refresh {
             (state)
+            @if let Some(stall) = stall { p.notice.bad { "This queue " (stall) "." } }
             (transactions)
             (failures(&name, &counts, &outcomes, frame::may_change(&web, &caller, &queue)))
             dl.facts {

@@ -4,6 +4,9 @@
 //! event needs no round trip. A leader with a backlog takes those parts back without waiting for
 //! the others to respond, and so does any leader once a pull is overdue. No slot is therefore
 //! stranded at an idle or frozen leader. The price is that more events than slots can arrive.
+//!
+//! Pulls claim that the client is idle, so that a leader offers an event that must run alone without
+//! another round trip. If the claim was wrong, the event is released, and pulls stop claiming it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,9 +20,8 @@ use crate::cluster::NodeId;
 const WAIT_MS: u32 = 60_000;
 /// How long a pull that does not wait keeps its slots from other leaders.
 pub(super) const RESPONSE_WAIT_MAX: Duration = Duration::from_millis(100);
-/// How long pulls pause so that the client becomes idle for an event that must run alone, and how
-/// long a pull's response is waited for when none may be outstanding.
-const DRAIN_MAX: Duration = Duration::from_secs(1);
+/// How long a stream that ends waits for the response to a pull.
+const LAST_RESPONSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// What is known about a leader's ready events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,8 +39,6 @@ enum Kind {
     /// The leader responds once it has an event.
     Waiting,
     Immediate,
-    /// Sent while the client holds nothing, so it may return an event that must run alone.
-    Exclusive,
     /// A waiting pull, followed by the empty pull that ends it.
     Cancelled,
     /// That empty pull, after the response to the waiting one.
@@ -56,11 +56,7 @@ struct Pull {
 impl Pull {
     /// Returns when other leaders stop waiting for the response. `None` if they never wait.
     fn overdue_at(&self) -> Option<Duration> {
-        match self.kind {
-            Kind::Immediate => Some(self.sent_at + RESPONSE_WAIT_MAX),
-            Kind::Exclusive => Some(self.sent_at + DRAIN_MAX),
-            Kind::Waiting | Kind::Cancelled | Kind::Cancellation => None,
-        }
+        (self.kind == Kind::Immediate).then_some(self.sent_at + RESPONSE_WAIT_MAX)
     }
 }
 
@@ -79,27 +75,15 @@ impl Leader {
     }
 }
 
-/// Keeps an event that has crashed other clients apart from all others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Isolation {
-    None,
-    /// Such an event waits at `node` until the client holds nothing.
-    Draining {
-        node: NodeId,
-        until: Duration,
-    },
-    /// The client holds such an event.
-    Alone {
-        until: Duration,
-    },
-}
-
 /// The pulls of one subscription. Each leader has at most one.
 #[derive(Debug)]
 pub(super) struct Pulls {
     in_flight_max: usize,
     leaders: BTreeMap<NodeId, Leader>,
-    isolation: Isolation,
+    /// Set while the client holds an event that must run alone.
+    alone_until: Option<Duration>,
+    /// Whether such an event has been released since the client last held nothing.
+    has_declined: bool,
     last_turn: u64,
     unsent: Vec<(NodeId, v1::WorkPull)>,
 }
@@ -107,7 +91,14 @@ pub(super) struct Pulls {
 impl Pulls {
     pub(super) fn new(in_flight_max: usize) -> Self {
         let (leaders, unsent) = Default::default();
-        Self { in_flight_max, leaders, isolation: Isolation::None, last_turn: 0, unsent }
+        Self {
+            in_flight_max,
+            leaders,
+            alone_until: None,
+            has_declined: false,
+            last_turn: 0,
+            unsent,
+        }
     }
 
     pub(super) fn on_assignment(&mut self, node: NodeId, has_partitions: bool) {
@@ -140,55 +131,40 @@ impl Pulls {
             leader.pull = Some(Pull { kind: Kind::Cancellation, ..pull });
         }
         let count = delivery.messages.len();
-        if count >= pull.count || fills_bytes || delivery.must_drain {
+        let must_run_alone = delivery.must_drain && count == 1;
+        if count >= pull.count || fills_bytes || must_run_alone {
             leader.supply = Supply::Backlog;
         }
-        if matches!(self.isolation, Isolation::Alone { .. }) {
-            return false;
+        if !must_run_alone {
+            return self.alone_until.is_none();
         }
-        if !delivery.must_drain {
-            return true;
-        }
-        let must_run_alone = pull.kind == Kind::Exclusive && count == 1;
-        if must_run_alone && held == 0 {
+        if held == 0 {
             let window = isolation_window(Duration::from_millis(delivery.lock_ms));
-            self.isolation = Isolation::Alone { until: now + window };
-        } else if self.isolation == Isolation::None {
-            self.isolation = Isolation::Draining { node, until: now + DRAIN_MAX };
+            self.alone_until = Some(now + window);
+        } else {
+            self.has_declined = true;
         }
-        !must_run_alone || held == 0
+        held == 0
     }
 
     fn end_isolation(&mut self, now: Duration, held: usize) {
-        let has_ended = match self.isolation {
-            Isolation::None => false,
-            Isolation::Draining { until, .. } => now >= until,
-            Isolation::Alone { until } => held == 0 || now >= until,
-        };
-        if has_ended {
-            self.isolation = Isolation::None;
-        }
+        self.alone_until.take_if(|until| held == 0 || now >= *until);
     }
 
     pub(super) fn is_isolating(&self) -> bool {
-        self.isolation != Isolation::None
+        self.alone_until.is_some() || self.has_declined
     }
 
-    /// Requests events for the slots that `held` events leave free.
-    pub(super) fn pull(&mut self, now: Duration, held: usize) {
+    /// Requests events for those of `slots` that `held` events leave free.
+    pub(super) fn pull(&mut self, now: Duration, slots: usize, held: usize) {
         self.end_isolation(now, held);
-        let free = self.in_flight_max.saturating_sub(held);
-        match self.isolation {
-            Isolation::None => self.divide(now, free),
-            Isolation::Alone { .. } => self.cancel_waiting(now),
-            Isolation::Draining { node, .. } => {
-                self.cancel_waiting(now);
-                let is_available = self.leaders.get(&node).is_some_and(Leader::is_available);
-                if is_available && held == 0 && now >= self.answered_at() {
-                    self.isolation = Isolation::None;
-                    self.send(now, node, Kind::Exclusive, free);
-                }
-            }
+        if held == 0 && std::mem::take(&mut self.has_declined) {
+            // The waiting pulls state that the client is busy.
+            self.cancel_waiting(now);
+        }
+        match self.alone_until {
+            None => self.divide(now, slots.saturating_sub(held)),
+            Some(_) => self.cancel_waiting(now),
         }
     }
 
@@ -198,8 +174,7 @@ impl Pulls {
             match pull.kind {
                 Kind::Waiting => waiting += pull.count,
                 Kind::Immediate if pull.overdue_at() > Some(now) => reserved += pull.count,
-                Kind::Exclusive if pull.overdue_at() > Some(now) => return,
-                Kind::Immediate | Kind::Exclusive | Kind::Cancelled | Kind::Cancellation => {}
+                Kind::Immediate | Kind::Cancelled | Kind::Cancellation => {}
             }
         }
         let leaders = self.leaders.values().filter(|leader| leader.has_partitions).count().max(1);
@@ -245,7 +220,7 @@ impl Pulls {
             count_max: u32::try_from(count).unwrap_or(u32::MAX),
             bytes_max: 0,
             wait_ms_max: if kind == Kind::Waiting { WAIT_MS } else { 0 },
-            is_busy_elsewhere: kind != Kind::Exclusive,
+            is_busy_elsewhere: self.has_declined,
         };
         self.unsent.push((node, pull));
     }
@@ -271,16 +246,11 @@ impl Pulls {
     /// Returns from when on no more events are expected, once the waiting pulls are cancelled.
     pub(super) fn answered_at(&self) -> Duration {
         let pulls = self.pulls().filter(|pull| pull.kind != Kind::Cancellation);
-        pulls.map(|pull| pull.sent_at + DRAIN_MAX).max().unwrap_or_default()
+        pulls.map(|pull| pull.sent_at + LAST_RESPONSE_WAIT_MAX).max().unwrap_or_default()
     }
 
     /// Returns the times at which [`Self::pull`] may decide otherwise. Some may have passed.
     pub(super) fn deadlines(&self) -> impl Iterator<Item = Duration> {
-        let drain = match self.isolation {
-            Isolation::Draining { until, .. } => Some([until, self.answered_at()]),
-            Isolation::Alone { until } => Some([until; 2]),
-            Isolation::None => None,
-        };
-        self.pulls().filter_map(Pull::overdue_at).chain(drain.into_iter().flatten())
+        self.pulls().filter_map(Pull::overdue_at).chain(self.alone_until)
     }
 }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
+use highwater_wire::internal::SubscriberState;
 use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1::{self, QueueReceipt, SettleAction};
 
@@ -85,7 +86,7 @@ pub(super) struct Settlements {
     deferred_until: Duration,
     pipelines_until: Duration,
     last_id: u64,
-    requests: Vec<(NodeId, v1::WorkSettle)>,
+    requests: Vec<(NodeId, v1::WorkSettle, SubscriberState)>,
     pub(super) reports: Reports,
 }
 
@@ -182,16 +183,18 @@ impl Settlements {
             due.append(&mut self.unsent);
             self.deferred_until = now + DEFERRAL_MAX;
         }
-        let mut by_node: BTreeMap<NodeId, Vec<Pending>> = BTreeMap::new();
+        let mut by_node: BTreeMap<(NodeId, SubscriberState), Vec<Pending>> = BTreeMap::new();
         for pending in due {
             let has_room = |node: &&NodeId| self.leaders[*node].settles.len() < PENDING_SETTLES_MAX;
             match self.routes.get(&pending.receipt.partition).filter(has_room).copied() {
                 _ if now >= pending.deadline => self.finish(pending, false),
-                Some(node) => by_node.entry(node).or_default().push(pending),
+                Some(node) => {
+                    by_node.entry((node, pending.action.subscriber)).or_default().push(pending)
+                }
                 None => self.retry(now, pending),
             }
         }
-        for (node, mut rest) in by_node {
+        for ((node, subscriber), mut rest) in by_node {
             while !rest.is_empty() {
                 let later = rest.split_off(rest.len().min(REQUEST_RECEIPTS_MAX));
                 let sent = std::mem::replace(&mut rest, later);
@@ -199,7 +202,7 @@ impl Settlements {
                 let settlements = runs.map(|run| {
                     to_wire(run[0].action.clone(), run.iter().map(|it| it.receipt).collect())
                 });
-                let id = self.request(node, settlements.collect());
+                let id = self.request(node, settlements.collect(), subscriber);
                 self.leaders.entry(node).or_default().settles.insert(id, sent);
             }
         }
@@ -223,19 +226,26 @@ impl Settlements {
         for (node, receipts) in by_node {
             for sent in receipts.chunks(RECEIPTS_MAX) {
                 let extend = to_wire(Action::new(SettleAction::Extend, 0), sent.to_vec());
-                let id = self.request(node, vec![extend]);
+                let id = self.request(node, vec![extend], SubscriberState::Unspecified);
                 self.leaders.entry(node).or_default().renewals.insert(id, sent.to_vec());
             }
         }
     }
 
-    fn request(&mut self, node: NodeId, settlements: Vec<v1::Settlement>) -> u64 {
+    fn request(
+        &mut self,
+        node: NodeId,
+        settlements: Vec<v1::Settlement>,
+        subscriber: SubscriberState,
+    ) -> u64 {
         self.last_id += 1;
-        self.requests.push((node, v1::WorkSettle { id: self.last_id, settlements }));
+        self.requests.push((node, v1::WorkSettle { id: self.last_id, settlements }, subscriber));
         self.last_id
     }
 
-    pub(super) fn take_requests(&mut self) -> impl Iterator<Item = (NodeId, v1::WorkSettle)> {
+    pub(super) fn take_requests(
+        &mut self,
+    ) -> impl Iterator<Item = (NodeId, v1::WorkSettle, SubscriberState)> {
         self.requests.drain(..)
     }
 
@@ -318,6 +328,6 @@ impl Settlements {
 }
 
 fn to_wire(action: Action, receipts: Vec<QueueReceipt>) -> v1::Settlement {
-    let Action { kind, reason, delay_ms } = action;
+    let Action { kind, reason, delay_ms, .. } = action;
     v1::Settlement { action: kind.into(), receipts, reason, delay_ms }
 }

@@ -53,8 +53,14 @@ struct World {
 
 impl World {
     fn new(seed: u64, in_flight_max: usize) -> Self {
-        let mut machine = Machine::new(QUEUE, in_flight_max);
-        machine.queue = QueueTraits { partitions: NODES, may_defer_acks: seed.is_multiple_of(2) };
+        Self::with_deadline(seed, in_flight_max, None)
+    }
+
+    fn with_deadline(seed: u64, in_flight_max: usize, ack_deadline: Option<Duration>) -> Self {
+        let mut machine = Machine::new(QUEUE, in_flight_max, ack_deadline);
+        let may_defer_acks = seed.is_multiple_of(2);
+        machine.queue =
+            QueueTraits { partitions: NODES, may_defer_acks, lock_ms: 2_000, max_deliveries: 3 };
         let leaders: Vec<NodeId> = (1..=NODES).map(NodeId::from).collect();
         Self {
             now: Duration::ZERO,
@@ -104,12 +110,17 @@ impl World {
     fn answer_pull(&mut self, node: NodeId, must: bool) {
         let Some(pull) = self.link(node).pull else { return };
         let mut offsets = self.ready(node);
+        let is_idle = !pull.is_busy_elsewhere
+            && !self.events.iter().any(|event| {
+                event.lock.is_some() && self.leaders[event.partition as usize] == node
+            });
+        offsets.retain(|offset| is_idle || !self.events[*offset].runs_alone);
         offsets.truncate(pull.count_max as usize);
         let suspect = offsets.iter().position(|offset| self.events[*offset].runs_alone);
         if let Some(index) = suspect {
-            offsets.truncate(if index == 0 && !pull.is_busy_elsewhere { 1 } else { index });
+            offsets = vec![offsets[index]];
         }
-        if offsets.is_empty() && suspect.is_none() && pull.wait_ms_max > 0 && !must {
+        if offsets.is_empty() && pull.wait_ms_max > 0 && !must {
             return;
         }
         self.deliveries += 1;
@@ -117,10 +128,11 @@ impl World {
             let event = &mut self.events[offset];
             event.lock = Some((self.deliveries, self.now + LOCK));
             event.delivered_at = self.now;
+            let delivery_count = event.failures + 1;
             let (partition, offset) = (event.partition, i64::try_from(offset).unwrap());
             let receipt =
                 QueueReceipt { partition, offset, delivery_id: self.deliveries, generation: 0 };
-            v1::QueueMessage { receipt: Some(receipt), ..Default::default() }
+            v1::QueueMessage { receipt: Some(receipt), delivery_count, record: None }
         };
         let messages = offsets.into_iter().map(lock).collect();
         let delivery = v1::WorkDelivery { messages, lock_ms: 2_000, must_drain: suspect.is_some() };
@@ -146,6 +158,7 @@ impl World {
                         event.lock = Some((receipt.delivery_id, self.now + LOCK))
                     }
                     SettleAction::Acknowledge => event.is_finished = true,
+                    SettleAction::Retry if settlement.delay_ms.is_some() => event.failures += 1,
                     _ => {}
                 }
             }
@@ -205,7 +218,7 @@ impl World {
 
     /// Lets the client read, and checks what it gets.
     fn read(&mut self) {
-        while let Some(output) = self.machine.take_output() {
+        while let Some(output) = self.machine.take_output(self.now) {
             for text in output.settled {
                 let action = self.unreported.remove(&text).expect("it is settled once");
                 assert!(action != SettleAction::Acknowledge || self.event_of(&text).is_finished);
@@ -245,7 +258,7 @@ impl World {
             }
         }
         for (node, request) in self.machine.advance(self.now, true) {
-            self.links.get_mut(&node).unwrap().requests.push_back(request);
+            self.links.get_mut(&node).unwrap().requests.extend(request.message);
         }
         // The driver sleeps until the deadline, so nothing may become due before it.
         let deadline = self.machine.next_deadline(self.now);
@@ -467,6 +480,35 @@ fn large_events_are_spread_over_responses() {
     let delivery = v1::WorkDelivery { messages, lock_ms: 2_000, must_drain: false };
     let pulled = Pulled { delivery, fills_bytes: true, memory: Some(Reservation::default()) };
     world.machine.on_delivery(world.now, 1, pulled);
-    let outputs = std::iter::from_fn(|| world.machine.take_output());
+    let outputs = std::iter::from_fn(|| world.machine.take_output(world.now));
     assert_eq!(outputs.map(|output| output.messages.len()).collect::<Vec<_>>(), [2, 1]);
+}
+
+#[test]
+fn frozen_client_gets_single_events_and_exhausts_at_most_one() {
+    let deadline = Duration::from_secs(1);
+    let mut world = World::with_deadline(0, 10, Some(deadline));
+    world.publish(0, 10);
+    world.run_until("the events arrive", |world| world.held.len() == 10);
+    world.run(deadline + 5 * STEP);
+    assert_eq!((world.lost.len(), world.failures()), (10, 10));
+    for _ in 0..20 {
+        world.run(deadline);
+        assert!(world.held.len() <= 1);
+    }
+    // The model's leaders deliver the first event again and again.
+    assert_eq!(world.failures(), 12);
+    world.machine.settle(world.now, Vec::new());
+    world.run(10 * STEP);
+    assert_eq!(world.held.len(), 10);
+}
+
+#[test]
+fn events_that_a_client_does_not_read_are_released_at_the_deadline() {
+    let mut world = World::with_deadline(0, 10, Some(Duration::from_secs(1)));
+    world.publish(0, 100);
+    for _ in 0..300 {
+        world.step(false);
+    }
+    assert!(world.locked() <= 1 && world.failures() == 0);
 }

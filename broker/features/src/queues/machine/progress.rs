@@ -1,0 +1,64 @@
+//! Measures for how long a queue has waited in vain, whatever the cause.
+
+use std::time::Duration;
+
+use super::queue::Queue;
+
+/// When a queue last made progress in one partition.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// The time of the last delivery or acknowledgement.
+    made_at: Option<Duration>,
+    /// Since when it has had a backlog without interruption.
+    backlog_since: Option<Duration>,
+}
+
+/// The lack of progress in one or more partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stall {
+    /// The longest that any of them has had a backlog.
+    pub waiting: Duration,
+    /// The time since any of them made progress.
+    pub idle: Duration,
+}
+
+impl Stall {
+    /// That of no partitions.
+    pub const NONE: Self = Self { waiting: Duration::ZERO, idle: Duration::MAX };
+
+    #[must_use]
+    pub fn merge(self, other: Self) -> Self {
+        Self { waiting: self.waiting.max(other.waiting), idle: self.idle.min(other.idle) }
+    }
+
+    /// Returns for how long messages have waited while no partition made progress.
+    pub fn duration(self) -> Duration {
+        self.waiting.min(self.idle)
+    }
+}
+
+impl Queue {
+    pub(super) fn record_progress(&mut self) {
+        self.progress.made_at = Some(self.now());
+    }
+
+    /// Notes whether messages wait for anything but a backoff or an operator.
+    pub(super) fn observe_backlog(&mut self) {
+        let next_message = self.survey.excluded().next_absent(self.frontier);
+        let has_backlog = !self.definition.settings.is_paused
+            && (self.is_ready()
+                || self.keys.waiting() > 0
+                || next_message < self.context.log.high_watermark);
+        let since = self.progress.backlog_since.unwrap_or(self.now());
+        self.progress.backlog_since = has_backlog.then_some(since);
+    }
+
+    pub(in crate::queues) fn stall(&mut self) -> Stall {
+        self.observe_backlog();
+        let elapsed = |since: Duration| self.now().saturating_sub(since);
+        Stall {
+            waiting: self.progress.backlog_since.map_or(Duration::ZERO, elapsed),
+            idle: self.progress.made_at.map_or(Duration::MAX, elapsed),
+        }
+    }
+}

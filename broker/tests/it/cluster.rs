@@ -62,6 +62,7 @@ mod stale_end_offset;
 mod stalling_disk;
 mod startup_messages;
 mod subject_permissions;
+mod subscription_model;
 mod tiering;
 mod tls;
 mod topic_lifecycle;

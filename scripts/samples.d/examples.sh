@@ -2,7 +2,7 @@
 # Builds the examples and libraries that the guides use, and checks examples/pubsub.
 # Sourced by scripts/samples.
 
-example_lines_max=60
+example_lines_max=80
 
 # Writes what the examples of the checkout $1 derive from pubsub.proto.
 write_stubs() {
@@ -16,6 +16,8 @@ build_examples() {
     cp -r "$root/examples/pubsub" "$clients"
     go -C "$clients/pubsub/go" build -buildvcs=false -o bin/ ./... || die 'the Go examples do not build'
     mvn --quiet --batch-mode --file "$clients/pubsub/java/pom.xml" package || die 'the Java examples do not build'
+    "$clients/python/bin/python" -m grpc_tools.protoc -I "$root/proto/protos/highwater/pubsub/v1" \
+        --{python,grpc_python}_out="$clients/pubsub/python" pubsub.proto || die 'cannot generate the Python stubs'
 }
 
 # Installs the Python and TypeScript libraries as their guides do, because samples have no network.
@@ -28,6 +30,7 @@ install_libraries() {
     local pip=(python3 -m pip --python "$clients/python/bin/python")
     [ ! -x "$clients/python/bin/pip" ] || pip=("$clients/python/bin/pip")
     "${pip[@]}" install --quiet --disable-pip-version-check "$copy/client/python" \
+        --requirement "$root/examples/pubsub/python/requirements.txt" \
         --constraint "$copy/client/python/requirements-dev.txt" || die 'cannot install the Python library'
     local npm=(npm --loglevel error --no-audit --no-fund)
     (cd "$copy/client/typescript" && "${npm[@]}" ci && "${npm[@]}" pack &&
@@ -37,7 +40,7 @@ install_libraries() {
 
 check_example_sources() {
     local examples=$root/examples/pubsub fresh=$work/fresh program lines
-    for program in "$examples"/go/{publisher,subscriber} "$examples"/java/src/main/java/example/*; do
+    for program in "$examples"/go/{publisher,subscriber} "$examples"/java/src/main/java/example/* "$examples"/python/*.py; do
         lines=$(find "$program" -type f -exec cat {} + | wc -l)
         [ "$lines" -le $example_lines_max ] || die "$program has $lines lines, more than $example_lines_max"
     done
@@ -56,7 +59,7 @@ check_examples() {
     check_example_sources
     start_all
     wait_healthy
-    HIGHWATER_SERVERS=$(servers) PATH=$bin:$PATH "$clients/python/bin/python" -B \
+    HIGHWATER_SERVERS=$(servers) PATH=$bin:$PATH PYTHONPATH=$clients/pubsub/python "$clients/python/bin/python" -B \
         "$root/scripts/samples.d/failover.py" "$clients/pubsub" "$work" || die 'an example failed'
     echo 'passed    examples/pubsub'
 }

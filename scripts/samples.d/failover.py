@@ -1,11 +1,12 @@
-"""Runs the Go and Java examples through a TCP balancer while one node freezes and another dies.
+"""Runs the examples through a TCP balancer, nginx and HAProxy while nodes freeze and die.
 
 Usage: failover.py BUILT_EXAMPLES WORK. HIGHWATER_SERVERS has the addresses of three nodes, and
-WORK/nodeN.pid their process IDs. The programs' logs go to WORK.
+WORK/nodeN.pid their process IDs. The programs' logs go to WORK. PYTHONPATH has the stubs.
 """
 
 import asyncio
 import contextlib
+import itertools
 import json
 import os
 import signal
@@ -16,10 +17,14 @@ from asyncio.subprocess import PIPE, Process
 from collections.abc import Callable
 from pathlib import Path
 
+import proxies
+import slow_handler
+
 EXAMPLES, WORK = map(Path, sys.argv[1:])
 ADDRESSES = dict(enumerate(os.environ["HIGHWATER_SERVERS"].split(","), 1))
-LANGUAGES = ("go", "java")
-TOPIC = "orders"
+LANGUAGES = ("go", "java", "python")
+# The programs behind each balancer share a topic, which has the balancer's name.
+BALANCERS = ("tcp", *proxies.NAMES)
 EVENTS_PER_PHASE = 10
 WAIT_S_MAX = 180
 
@@ -31,15 +36,25 @@ async def copy(source: StreamReader, target: StreamWriter) -> None:
             await target.drain()
 
 
+def command(language: str, role: str) -> list[str]:
+    return {
+        "go": [f"{EXAMPLES}/go/bin/{role}"],
+        "java": ["java", "-cp", f"{EXAMPLES}/java/target/*", f"example.{role.title()}"],
+        "python": [sys.executable, f"{EXAMPLES}/python/{role}.py"],
+    }[language]
+
+
 class Program:
-    """A publisher or subscriber, which reaches the cluster only through its own balancer port."""
+    """A publisher or subscriber, which reaches the cluster only through a balancer."""
 
     process: Process
 
-    def __init__(self, language: str, role: str) -> None:
-        self.language, self.role = language, role
-        self.name = f"{language}-{role}"
-        # The nodes of its next connections. The last one gets all further connections.
+    def __init__(self, balancer: str, language: str, role: str) -> None:
+        self.topic, self.language, self.role = balancer, language, role
+        # The publisher's key, and the subscription's name.
+        self.key = f"{balancer}-{language}"
+        self.name = f"{self.key}-{role}"
+        # The nodes of its next connections over TCP. The last one gets all further connections.
         self.route = [1]
 
     async def relay(self, reader: StreamReader, writer: StreamWriter) -> None:
@@ -49,17 +64,15 @@ class Program:
             from_node, to_node = await asyncio.open_connection(host, port)
             await asyncio.gather(copy(reader, to_node), copy(from_node, writer))
 
-    async def start(self) -> None:
-        balancer = await asyncio.start_server(self.relay, "127.0.0.1", 0)
-        address = f"127.0.0.1:{balancer.sockets[0].getsockname()[1]}"
-        command = {
-            "go": [f"{EXAMPLES}/go/bin/{self.role}"],
-            "java": ["java", "-cp", f"{EXAMPLES}/java/target/*", f"example.{self.role.title()}"],
-        }[self.language]
+    async def start(self, address: str | None) -> None:
+        """Starts the program behind the proxy at `address`, or else behind its own TCP balancer."""
+        if not address:
+            balancer = await asyncio.start_server(self.relay, "127.0.0.1", 0)
+            address = f"127.0.0.1:{balancer.sockets[0].getsockname()[1]}"
         with self.file("out").open("w") as output, self.file("log").open("w") as log:
-            # The language is the publisher's key, and the subscription's name.
+            arguments = [*command(self.language, self.role), address, self.topic, self.key]
             self.process = await asyncio.create_subprocess_exec(
-                *command, address, TOPIC, self.language, stdin=PIPE, stdout=output, stderr=log
+                *arguments, stdin=PIPE, stdout=output, stderr=log
             )
 
     def file(self, extension: str) -> Path:
@@ -82,11 +95,12 @@ def signal_node(node: int, number: signal.Signals) -> None:
 
 
 class Scenario:
-    """Both publishers, both subscribers, and the events that were handed to the publishers."""
+    """The publishers, the subscribers, and the events that were handed to the publishers."""
 
     def __init__(self) -> None:
-        self.publishers = [Program(language, "publisher") for language in LANGUAGES]
-        self.subscribers = [Program(language, "subscriber") for language in LANGUAGES]
+        pairs = list(itertools.product(BALANCERS, LANGUAGES))
+        self.publishers = [Program(*pair, "publisher") for pair in pairs]
+        self.subscribers = [Program(*pair, "subscriber") for pair in pairs]
         self.programs = self.publishers + self.subscribers
         self.count = 0
 
@@ -101,9 +115,10 @@ class Scenario:
             assert publisher.process.stdin
             publisher.process.stdin.write("".join(f"{number}\n" for number in numbers).encode())
 
-    def is_complete(self, events: list[str]) -> bool:
-        """Returns whether these are all events, each once and in the order of its key."""
-        expected = [f"{key} {number}" for key in LANGUAGES for number in range(self.count)]
+    def is_complete(self, topic: str, events: list[str]) -> bool:
+        """Returns whether these are the topic's events, each once and in the order of its key."""
+        keys = [publisher.key for publisher in self.publishers if publisher.topic == topic]
+        expected = [f"{key} {number}" for key in keys for number in range(self.count)]
         return sorted(events, key=lambda event: event.split()[0]) == expected
 
     async def until(self, what: str, is_done: Callable[[], bool]) -> None:
@@ -117,9 +132,12 @@ class Scenario:
 
     def is_delivered(self) -> bool:
         # A subscriber may get an event again, so only its first deliveries count.
-        received = [list(dict.fromkeys(program.output())) for program in self.subscribers]
+        received = [
+            self.is_complete(program.topic, list(dict.fromkeys(program.output())))
+            for program in self.subscribers
+        ]
         confirmed = [len(program.output()) == self.count for program in self.publishers]
-        return all(confirmed) and all(map(self.is_complete, received))
+        return all(confirmed) and all(received)
 
     async def await_acknowledgements(self, subscription: str) -> None:
         deadline = time.monotonic() + WAIT_S_MAX
@@ -128,20 +146,23 @@ class Scenario:
             queue = await cli("queue", "describe", subscription, "-o", "json", check=False)
             partitions = json.loads(queue or "{}").get("partitions", [])
             total = sum(partition.get("acknowledged") or 0 for partition in partitions)
-            if total == self.count * len(self.publishers):
+            if total == self.count * len(LANGUAGES):
                 return
             assert time.monotonic() < deadline, f"{subscription} acknowledged {total} events"
             await asyncio.sleep(0.5)
 
     async def run(self) -> None:
         self.publish()
-        await self.until("delivered through node 1", self.is_delivered)
+        await self.until("delivered with all nodes running", self.is_delivered)
 
-        # The kernel still accepts connections for a frozen node, so each program gets one more.
+        # The kernel still accepts connections for a frozen node, so the TCP balancer sends it one
+        # more from each program. The proxies have spread their calls over all nodes.
         self.route(1, 2)
         signal_node(1, signal.SIGSTOP)
         self.publish()
-        await self.until("delivered with node 1 frozen", self.is_delivered)
+        # The programs mostly wait now, so this adds no time.
+        slow = [slow_handler.check(command(it, "subscriber"), WAIT_S_MAX) for it in LANGUAGES]
+        await asyncio.gather(self.until("delivered with node 1 frozen", self.is_delivered), *slow)
         # It now reads the publishers' first attempts, which must not be stored again.
         signal_node(1, signal.SIGCONT)
         await cli("cluster", "health", "--wait")
@@ -153,13 +174,15 @@ class Scenario:
         self.publish()
         await self.until("delivered with node 2 killed", self.is_delivered)
 
-        for subscription in LANGUAGES:
-            await self.await_acknowledgements(subscription)
-        stored = (await cli("consume", TOPIC, "-f", r"%k %v\n")).splitlines()
-        assert self.is_complete(stored), f"the topic holds {stored}"
+        for subscriber in self.subscribers:
+            await self.await_acknowledgements(subscriber.key)
+        for topic in BALANCERS:
+            stored = (await cli("consume", topic, "-f", r"%k %v\n")).splitlines()
+            assert self.is_complete(topic, stored), f"the topic {topic} holds {stored}"
 
         # An error that no retry can fix ends each program.
-        await cli("topic", "delete", TOPIC, "--yes")
+        for topic in BALANCERS:
+            await cli("topic", "delete", topic, "--yes")
         self.publish()
         for program in self.programs:
             status = await asyncio.wait_for(program.process.wait(), WAIT_S_MAX)
@@ -167,11 +190,18 @@ class Scenario:
 
 
 async def main() -> None:
-    await cli("topic", "create", TOPIC, "--partitions", "3")
+    await cli("topic", "create", "large", "--partitions", "1")
+    for topic in BALANCERS:
+        await cli("topic", "create", topic, "--partitions", "3")
     scenario = Scenario()
     async with contextlib.AsyncExitStack() as cleanup:
+        addresses = {}
+        for name in proxies.NAMES:
+            addresses[name] = cleanup.enter_context(proxies.running(name, ADDRESSES, WORK))
+            proxies.check_large_requests(addresses[name], "large", f"large-{name}", WAIT_S_MAX)
+            print(f"          {name} passed 2 MB of events and of settlements", flush=True)
         for program in scenario.programs:
-            await program.start()
+            await program.start(addresses.get(program.topic))
             cleanup.push_async_callback(stop, program)
         await scenario.run()
 

@@ -49,11 +49,13 @@ func publish(client pb.PubSubServiceClient, topic string, events ...*pb.Event) (
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	for {
-		response, err := client.Publish(ctx, request)
-		if status.Code(err) != codes.Unavailable {
+		// A proxy can report a lost node with any of these codes.
+		switch response, err := client.Publish(ctx, request); status.Code(err) {
+		case codes.Unavailable, codes.Canceled, codes.Internal, codes.Unknown:
+			log.Printf("retrying: %v", err)
+			time.Sleep(time.Second)
+		default:
 			return response, err
 		}
-		log.Printf("retrying: %v", err)
-		time.Sleep(time.Second)
 	}
 }

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"sync"
 	"time"
 
 	pb "example.com/pubsub/highwater/pubsub/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 )
 
@@ -20,17 +20,11 @@ func main() {
 	if len(os.Args) != 4 {
 		log.Fatal("usage: subscriber ADDRESS TOPIC SUBSCRIPTION")
 	}
-	// Pings detect a frozen node, whose connections stay open.
-	pings := keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}
-	conn, err := grpc.NewClient(os.Args[1], grpc.WithKeepaliveParams(pings),
-		grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		log.Fatal(err)
-	}
-	open := &pb.Open{Topic: os.Args[2], Subscription: os.Args[3], Ordered: true}
+	open := &pb.Open{Topic: os.Args[2], Subscription: os.Args[3], Ordered: true,
+		InFlightMax: 10, AckDeadlineMs: 30_000, ClientName: fmt.Sprint("go-", os.Getpid())}
 	for {
-		switch err := subscribe(pb.NewPubSubServiceClient(conn), open); status.Code(err) {
-		case codes.Unavailable, codes.Internal, codes.Unknown:
+		switch err := subscribe(os.Args[1], open); status.Code(err) {
+		case codes.Unavailable, codes.Canceled, codes.Internal, codes.Unknown:
 			log.Printf("reconnecting: %v", err)
 			time.Sleep(time.Second)
 		default:
@@ -39,22 +33,48 @@ func main() {
 	}
 }
 
-// subscribe handles events until the stream fails. If a Send fails, Recv returns the reason.
-func subscribe(client pb.PubSubServiceClient, open *pb.Open) error {
-	stream, err := client.Subscribe(context.Background(), grpc.MaxCallRecvMsgSize(24<<20))
+var held sync.Map // The outcome for each receipt, until the broker reports it as settled or lost.
+
+// subscribe handles events until the stream ends. If a Send fails, Recv returns the reason.
+func subscribe(address string, open *pb.Open) error {
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		return err
+	}
+	defer conn.Close() // The next connection may reach another node.
+	ctx, cancel := context.WithCancel(context.Background())
+	silence := time.AfterFunc(10*time.Second, cancel) // A live node responds every 2 s.
+	stream, err := pb.NewPubSubServiceClient(conn).Subscribe(ctx, grpc.MaxCallRecvMsgSize(24<<20))
 	if err != nil {
 		return err
 	}
 	_ = stream.Send(&pb.SubscribeRequest{Open: open})
-	for {
-		response, err := stream.Recv()
-		if err != nil {
-			return err
+	settle := func(receipt, outcome any) bool {
+		held.Store(receipt, outcome)
+		one := []*pb.Settlement{{Receipt: receipt.(string), Outcome: outcome.(pb.Outcome)}}
+		return stream.Send(&pb.SubscribeRequest{Settlements: one}) == nil
+	}
+	held.Range(settle) // What the previous stream left.
+	deliveries := make(chan *pb.Delivery, 100)
+	go func() { // Keeps reading while a handler runs.
+		defer func() { cancel(); close(deliveries) }()
+		var response *pb.SubscribeResponse
+		for response, err = stream.Recv(); err == nil; response, err = stream.Recv() {
+			silence.Reset(10 * time.Second)
+			for _, receipt := range append(response.Settled, response.Lost...) {
+				held.Delete(receipt)
+			}
+			for _, delivery := range response.Deliveries {
+				held.Store(delivery.Receipt, pb.Outcome_OUTCOME_POSTPONE)
+				deliveries <- delivery
+			}
 		}
-		for _, delivery := range response.Deliveries {
+	}()
+	for delivery := range deliveries {
+		if _, isHeld := held.Load(delivery.Receipt); isHeld && ctx.Err() == nil {
 			fmt.Printf("%s %s\n", delivery.Event.Key, delivery.Event.Value)
-			done := &pb.Settlement{Receipt: delivery.Receipt, Outcome: pb.Outcome_OUTCOME_ACKNOWLEDGE}
-			_ = stream.Send(&pb.SubscribeRequest{Settlements: []*pb.Settlement{done}})
+			settle(delivery.Receipt, pb.Outcome_OUTCOME_ACKNOWLEDGE)
 		}
 	}
+	return err
 }

@@ -37,6 +37,9 @@ const (
 	Outcome_OUTCOME_REJECT Outcome = 3
 	// Returns after the delay, and is not a failure.
 	Outcome_OUTCOME_POSTPONE Outcome = 4
+	// Stays unsettled. Its deadline starts again, or is `delay_ms` from now if that is set. This also
+	// moves an event of an earlier stream to this one.
+	Outcome_OUTCOME_EXTEND Outcome = 5
 )
 
 // Enum value maps for Outcome.
@@ -47,6 +50,7 @@ var (
 		2: "OUTCOME_RETRY",
 		3: "OUTCOME_REJECT",
 		4: "OUTCOME_POSTPONE",
+		5: "OUTCOME_EXTEND",
 	}
 	Outcome_value = map[string]int32{
 		"OUTCOME_UNSPECIFIED": 0,
@@ -54,6 +58,7 @@ var (
 		"OUTCOME_RETRY":       2,
 		"OUTCOME_REJECT":      3,
 		"OUTCOME_POSTPONE":    4,
+		"OUTCOME_EXTEND":      5,
 	}
 )
 
@@ -403,7 +408,8 @@ type SubscribeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set in the first request, which must arrive within 10 s, and in no other.
 	Open *Open `protobuf:"bytes,1,opt,name=open,proto3" json:"open,omitempty"`
-	// At most 10,000, and only on a named stream. Each is reported in `settled` or in `lost`.
+	// At most 10,000, and only on a named stream. Each is reported in `settled` or in `lost`, except
+	// an extension that succeeds.
 	Settlements   []*Settlement `protobuf:"bytes,2,rep,name=settlements,proto3" json:"settlements,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -475,9 +481,30 @@ type Open struct {
 	// existing subscription must have the same setting.
 	Ordered bool `protobuf:"varint,5,opt,name=ordered,proto3" json:"ordered,omitempty"`
 	// Only with a name: the most unsettled events, up to 10,000. 0 means 100.
-	InFlightMax   uint32 `protobuf:"varint,6,opt,name=in_flight_max,json=inFlightMax,proto3" json:"in_flight_max,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	InFlightMax uint32 `protobuf:"varint,6,opt,name=in_flight_max,json=inFlightMax,proto3" json:"in_flight_max,omitempty"`
+	// Only with a name: an event that stays unsettled this long after it was sent counts a failure,
+	// is reported in `lost`, and returns. From 100 ms to 12 hours; 0 means no deadline. Set it if a
+	// proxy may be in between, because a proxy hides a frozen or crashed client.
+	//
+	// After a missed deadline, and until the client sends a request, the stream gets one event at a
+	// time, and only one that no other worker takes. Closing the stream counts a failure for each
+	// unsettled event, whereas a stream without a deadline releases them.
+	AckDeadlineMs uint32 `protobuf:"varint,7,opt,name=ack_deadline_ms,json=ackDeadlineMs,proto3" json:"ack_deadline_ms,omitempty"`
+	// Shown wherever workers are listed, instead of the user's name or the address. The first 128
+	// bytes are used.
+	ClientName string `protobuf:"bytes,8,opt,name=client_name,json=clientName,proto3" json:"client_name,omitempty"`
+	// Only with a name: the deliveries of an event before it becomes a dead letter; 0 means 10. This
+	// and the next three apply if the stream creates the subscription. Otherwise, each that is set
+	// must match.
+	MaxDeliveries uint32 `protobuf:"varint,9,opt,name=max_deliveries,json=maxDeliveries,proto3" json:"max_deliveries,omitempty"`
+	// The delay after the first failed delivery, which then doubles; 0 means 1 s.
+	BackoffMs uint32 `protobuf:"varint,10,opt,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`
+	// The limit of that delay; 0 means 10 minutes.
+	BackoffMaxMs uint32 `protobuf:"varint,11,opt,name=backoff_max_ms,json=backoffMaxMs,proto3" json:"backoff_max_ms,omitempty"`
+	// The topic for dead letters; empty means SUBSCRIPTION.dead-letter.
+	DeadLetterTopic string `protobuf:"bytes,12,opt,name=dead_letter_topic,json=deadLetterTopic,proto3" json:"dead_letter_topic,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Open) Reset() {
@@ -552,6 +579,48 @@ func (x *Open) GetInFlightMax() uint32 {
 	return 0
 }
 
+func (x *Open) GetAckDeadlineMs() uint32 {
+	if x != nil {
+		return x.AckDeadlineMs
+	}
+	return 0
+}
+
+func (x *Open) GetClientName() string {
+	if x != nil {
+		return x.ClientName
+	}
+	return ""
+}
+
+func (x *Open) GetMaxDeliveries() uint32 {
+	if x != nil {
+		return x.MaxDeliveries
+	}
+	return 0
+}
+
+func (x *Open) GetBackoffMs() uint32 {
+	if x != nil {
+		return x.BackoffMs
+	}
+	return 0
+}
+
+func (x *Open) GetBackoffMaxMs() uint32 {
+	if x != nil {
+		return x.BackoffMaxMs
+	}
+	return 0
+}
+
+func (x *Open) GetDeadLetterTopic() string {
+	if x != nil {
+		return x.DeadLetterTopic
+	}
+	return ""
+}
+
 // The result of handling one delivery.
 type Settlement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -559,11 +628,11 @@ type Settlement struct {
 	Receipt string `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	// Required.
 	Outcome Outcome `protobuf:"varint,2,opt,name=outcome,proto3,enum=highwater.pubsub.v1.Outcome" json:"outcome,omitempty"`
-	// Only with OUTCOME_RETRY or OUTCOME_REJECT: why handling failed. At most 64 KiB, of which the
-	// first 1 KiB is stored.
+	// Why handling failed. At most 64 KiB, of which the first 1 KiB is stored with OUTCOME_RETRY and
+	// OUTCOME_REJECT. Other outcomes ignore it.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Only with OUTCOME_RETRY or OUTCOME_POSTPONE: when the event returns, within 12 hours. For a
-	// retry, 0 means the queue's backoff.
+	// With OUTCOME_RETRY or OUTCOME_POSTPONE: when the event returns. For a retry, 0 means the queue's
+	// backoff. With OUTCOME_EXTEND: the new deadline. At most 12 hours, and 0 with other outcomes.
 	DelayMs       uint32 `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -642,7 +711,13 @@ type SubscribeResponse struct {
 	// The receipts whose locks were lost, settled or not. Their events may be delivered again.
 	Lost []string `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
 	// For an unnamed stream: where reading continues at another offset, after retention or a recovery.
-	Resets        []*Position `protobuf:"bytes,5,rep,name=resets,proto3" json:"resets,omitempty"`
+	Resets []*Position `protobuf:"bytes,5,rep,name=resets,proto3" json:"resets,omitempty"`
+	// Only in the first response: the settings that apply, without `start`. A node before version
+	// 0.6.0 omits it, and ignores `ack_deadline_ms` and the fields after it.
+	Open *Open `protobuf:"bytes,6,opt,name=open,proto3" json:"open,omitempty"`
+	// Only in the first response: whether this stream has created the subscription. If you expected
+	// it to exist, it was deleted, and delivery begins again at `start`.
+	Created       bool `protobuf:"varint,7,opt,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -710,6 +785,20 @@ func (x *SubscribeResponse) GetResets() []*Position {
 		return x.Resets
 	}
 	return nil
+}
+
+func (x *SubscribeResponse) GetOpen() *Open {
+	if x != nil {
+		return x.Open
+	}
+	return nil
+}
+
+func (x *SubscribeResponse) GetCreated() bool {
+	if x != nil {
+		return x.Created
+	}
+	return false
 }
 
 // One delivery of an event.
@@ -822,20 +911,29 @@ const file_highwater_pubsub_v1_pubsub_proto_rawDesc = "" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\"\x84\x01\n" +
 	"\x10SubscribeRequest\x12-\n" +
 	"\x04open\x18\x01 \x01(\v2\x19.highwater.pubsub.v1.OpenR\x04open\x12A\n" +
-	"\vsettlements\x18\x02 \x03(\v2\x1f.highwater.pubsub.v1.SettlementR\vsettlements\"\xac\x01\n" +
+	"\vsettlements\x18\x02 \x03(\v2\x1f.highwater.pubsub.v1.SettlementR\vsettlements\"\x8d\x03\n" +
 	"\x04Open\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\"\n" +
 	"\fsubscription\x18\x02 \x01(\tR\fsubscription\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\tR\x05start\x12\x16\n" +
 	"\x06filter\x18\x04 \x01(\tR\x06filter\x12\x18\n" +
 	"\aordered\x18\x05 \x01(\bR\aordered\x12\"\n" +
-	"\rin_flight_max\x18\x06 \x01(\rR\vinFlightMax\"\x91\x01\n" +
+	"\rin_flight_max\x18\x06 \x01(\rR\vinFlightMax\x12&\n" +
+	"\x0fack_deadline_ms\x18\a \x01(\rR\rackDeadlineMs\x12\x1f\n" +
+	"\vclient_name\x18\b \x01(\tR\n" +
+	"clientName\x12%\n" +
+	"\x0emax_deliveries\x18\t \x01(\rR\rmaxDeliveries\x12\x1d\n" +
+	"\n" +
+	"backoff_ms\x18\n" +
+	" \x01(\rR\tbackoffMs\x12$\n" +
+	"\x0ebackoff_max_ms\x18\v \x01(\rR\fbackoffMaxMs\x12*\n" +
+	"\x11dead_letter_topic\x18\f \x01(\tR\x0fdeadLetterTopic\"\x91\x01\n" +
 	"\n" +
 	"Settlement\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\tR\areceipt\x126\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1c.highwater.pubsub.v1.OutcomeR\aoutcome\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x19\n" +
-	"\bdelay_ms\x18\x04 \x01(\rR\adelayMs\"\xcf\x01\n" +
+	"\bdelay_ms\x18\x04 \x01(\rR\adelayMs\"\x98\x02\n" +
 	"\x11SubscribeResponse\x12=\n" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x1d.highwater.pubsub.v1.DeliveryR\n" +
@@ -843,19 +941,22 @@ const file_highwater_pubsub_v1_pubsub_proto_rawDesc = "" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x18\n" +
 	"\asettled\x18\x03 \x03(\tR\asettled\x12\x12\n" +
 	"\x04lost\x18\x04 \x03(\tR\x04lost\x125\n" +
-	"\x06resets\x18\x05 \x03(\v2\x1d.highwater.pubsub.v1.PositionR\x06resets\"\xce\x01\n" +
+	"\x06resets\x18\x05 \x03(\v2\x1d.highwater.pubsub.v1.PositionR\x06resets\x12-\n" +
+	"\x04open\x18\x06 \x01(\v2\x19.highwater.pubsub.v1.OpenR\x04open\x12\x18\n" +
+	"\acreated\x18\a \x01(\bR\acreated\"\xce\x01\n" +
 	"\bDelivery\x120\n" +
 	"\x05event\x18\x01 \x01(\v2\x1a.highwater.pubsub.v1.EventR\x05event\x129\n" +
 	"\bposition\x18\x02 \x01(\v2\x1d.highwater.pubsub.v1.PositionR\bposition\x12!\n" +
 	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMs\x12\x18\n" +
 	"\areceipt\x18\x04 \x01(\tR\areceipt\x12\x18\n" +
-	"\aattempt\x18\x05 \x01(\rR\aattempt*x\n" +
+	"\aattempt\x18\x05 \x01(\rR\aattempt*\x8c\x01\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13OUTCOME_ACKNOWLEDGE\x10\x01\x12\x11\n" +
 	"\rOUTCOME_RETRY\x10\x02\x12\x12\n" +
 	"\x0eOUTCOME_REJECT\x10\x03\x12\x14\n" +
-	"\x10OUTCOME_POSTPONE\x10\x042\xc5\x01\n" +
+	"\x10OUTCOME_POSTPONE\x10\x04\x12\x12\n" +
+	"\x0eOUTCOME_EXTEND\x10\x052\xc5\x01\n" +
 	"\rPubSubService\x12T\n" +
 	"\aPublish\x12#.highwater.pubsub.v1.PublishRequest\x1a$.highwater.pubsub.v1.PublishResponse\x12^\n" +
 	"\tSubscribe\x12%.highwater.pubsub.v1.SubscribeRequest\x1a&.highwater.pubsub.v1.SubscribeResponse(\x010\x01B`\n" +
@@ -897,17 +998,18 @@ var file_highwater_pubsub_v1_pubsub_proto_depIdxs = []int32{
 	0,  // 5: highwater.pubsub.v1.Settlement.outcome:type_name -> highwater.pubsub.v1.Outcome
 	10, // 6: highwater.pubsub.v1.SubscribeResponse.deliveries:type_name -> highwater.pubsub.v1.Delivery
 	5,  // 7: highwater.pubsub.v1.SubscribeResponse.resets:type_name -> highwater.pubsub.v1.Position
-	1,  // 8: highwater.pubsub.v1.Delivery.event:type_name -> highwater.pubsub.v1.Event
-	5,  // 9: highwater.pubsub.v1.Delivery.position:type_name -> highwater.pubsub.v1.Position
-	3,  // 10: highwater.pubsub.v1.PubSubService.Publish:input_type -> highwater.pubsub.v1.PublishRequest
-	6,  // 11: highwater.pubsub.v1.PubSubService.Subscribe:input_type -> highwater.pubsub.v1.SubscribeRequest
-	4,  // 12: highwater.pubsub.v1.PubSubService.Publish:output_type -> highwater.pubsub.v1.PublishResponse
-	9,  // 13: highwater.pubsub.v1.PubSubService.Subscribe:output_type -> highwater.pubsub.v1.SubscribeResponse
-	12, // [12:14] is the sub-list for method output_type
-	10, // [10:12] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	7,  // 8: highwater.pubsub.v1.SubscribeResponse.open:type_name -> highwater.pubsub.v1.Open
+	1,  // 9: highwater.pubsub.v1.Delivery.event:type_name -> highwater.pubsub.v1.Event
+	5,  // 10: highwater.pubsub.v1.Delivery.position:type_name -> highwater.pubsub.v1.Position
+	3,  // 11: highwater.pubsub.v1.PubSubService.Publish:input_type -> highwater.pubsub.v1.PublishRequest
+	6,  // 12: highwater.pubsub.v1.PubSubService.Subscribe:input_type -> highwater.pubsub.v1.SubscribeRequest
+	4,  // 13: highwater.pubsub.v1.PubSubService.Publish:output_type -> highwater.pubsub.v1.PublishResponse
+	9,  // 14: highwater.pubsub.v1.PubSubService.Subscribe:output_type -> highwater.pubsub.v1.SubscribeResponse
+	13, // [13:15] is the sub-list for method output_type
+	11, // [11:13] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_highwater_pubsub_v1_pubsub_proto_init() }

@@ -36,8 +36,12 @@ const (
 // only if it has an idempotency key. Other codes need a change to the request or the cluster.
 // Errors have a google.rpc.ErrorInfo with the domain "highwater" and a reason.
 //
-// Turn keepalive on, such as a ping after 10 s with a timeout of 3 s, or a client never leaves a
-// frozen node. The broker accepts pings at any interval.
+// A stream gets a response at least every two seconds. Cancel one that has had none for 10 s: its
+// node is frozen, and a proxy would answer keepalive pings in its place. Without such a proxy, pings
+// also make Publish leave a frozen node. The broker accepts them at any interval. gRPC's C core, as
+// in Python, takes their timeout from `grpc.http2.ping_timeout_ms`.
+//
+// Requests may be compressed with gzip.
 //
 // If authentication is on, send the metadata `authorization: Bearer API_KEY`.
 type PubSubServiceClient interface {
@@ -54,13 +58,18 @@ type PubSubServiceClient interface {
 	// Delivers the committed events of all partitions of a topic. The first request has `open`. Needs
 	// `consume` on the topic, and on the subscription's queue if it has a name.
 	//
-	// While a named stream lives, its node renews the locks of its events, up to the queue's
-	// `lock_max`. If the stream breaks, or the client answers no ping for 10 s, they return after 2 s.
-	// To leave cleanly, close the sending side: the settlements are confirmed, the other events are
-	// released, and the stream ends with OK. An unnamed stream continues instead.
+	// While a named stream lives, its node renews the locks of its events, until `ack_deadline_ms` or
+	// the queue's `lock_max`. If the stream breaks, or the client answers no ping for 10 s, they return
+	// after 2 s. If the node ends the stream, as when it stops, they stay locked for one `lock`: stop
+	// handling them, and settle or postpone them on the next stream.
+	//
+	// To leave cleanly, postpone what you hold, and close the sending side. The settlements are
+	// confirmed, and the stream ends with OK. An unnamed stream continues instead.
+	//
+	// A stream ends with UNAVAILABLE if its node reaches the leader of none of the topic's partitions.
 	//
 	// Other errors: INVALID_ARGUMENT, NOT_FOUND, FAILED_PRECONDITION (the subscription has another
-	// topic, order or filter, or the topic was re-created), RESOURCE_EXHAUSTED (too many queues),
+	// topic or other settings, or the topic was re-created), RESOURCE_EXHAUSTED (too many queues),
 	// PERMISSION_DENIED and UNAUTHENTICATED.
 	Subscribe(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SubscribeRequest, SubscribeResponse], error)
 }
@@ -107,8 +116,12 @@ type PubSubService_SubscribeClient = grpc.BidiStreamingClient[SubscribeRequest, 
 // only if it has an idempotency key. Other codes need a change to the request or the cluster.
 // Errors have a google.rpc.ErrorInfo with the domain "highwater" and a reason.
 //
-// Turn keepalive on, such as a ping after 10 s with a timeout of 3 s, or a client never leaves a
-// frozen node. The broker accepts pings at any interval.
+// A stream gets a response at least every two seconds. Cancel one that has had none for 10 s: its
+// node is frozen, and a proxy would answer keepalive pings in its place. Without such a proxy, pings
+// also make Publish leave a frozen node. The broker accepts them at any interval. gRPC's C core, as
+// in Python, takes their timeout from `grpc.http2.ping_timeout_ms`.
+//
+// Requests may be compressed with gzip.
 //
 // If authentication is on, send the metadata `authorization: Bearer API_KEY`.
 type PubSubServiceServer interface {
@@ -125,13 +138,18 @@ type PubSubServiceServer interface {
 	// Delivers the committed events of all partitions of a topic. The first request has `open`. Needs
 	// `consume` on the topic, and on the subscription's queue if it has a name.
 	//
-	// While a named stream lives, its node renews the locks of its events, up to the queue's
-	// `lock_max`. If the stream breaks, or the client answers no ping for 10 s, they return after 2 s.
-	// To leave cleanly, close the sending side: the settlements are confirmed, the other events are
-	// released, and the stream ends with OK. An unnamed stream continues instead.
+	// While a named stream lives, its node renews the locks of its events, until `ack_deadline_ms` or
+	// the queue's `lock_max`. If the stream breaks, or the client answers no ping for 10 s, they return
+	// after 2 s. If the node ends the stream, as when it stops, they stay locked for one `lock`: stop
+	// handling them, and settle or postpone them on the next stream.
+	//
+	// To leave cleanly, postpone what you hold, and close the sending side. The settlements are
+	// confirmed, and the stream ends with OK. An unnamed stream continues instead.
+	//
+	// A stream ends with UNAVAILABLE if its node reaches the leader of none of the topic's partitions.
 	//
 	// Other errors: INVALID_ARGUMENT, NOT_FOUND, FAILED_PRECONDITION (the subscription has another
-	// topic, order or filter, or the topic was re-created), RESOURCE_EXHAUSTED (too many queues),
+	// topic or other settings, or the topic was re-created), RESOURCE_EXHAUSTED (too many queues),
 	// PERMISSION_DENIED and UNAUTHENTICATED.
 	Subscribe(grpc.BidiStreamingServer[SubscribeRequest, SubscribeResponse]) error
 	mustEmbedUnimplementedPubSubServiceServer()

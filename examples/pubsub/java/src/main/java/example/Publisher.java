@@ -1,5 +1,6 @@
 package example;
 
+import static io.grpc.Status.Code.*;
 import static java.util.concurrent.TimeUnit.MINUTES;
 import static java.util.concurrent.TimeUnit.SECONDS;
 
@@ -11,7 +12,8 @@ import java.util.*;
 
 /** Publishes each line of its input as an event, and prints the event's position. */
 public class Publisher {
-  static final Set<Status.Code> TRANSIENT = Set.of(Status.Code.UNAVAILABLE, Status.Code.UNKNOWN);
+  // A proxy can report a lost node with any of these codes.
+  static final Set<Status.Code> TRANSIENT = Set.of(UNAVAILABLE, CANCELLED, INTERNAL, UNKNOWN);
 
   public static void main(String[] args) throws InterruptedException {
     if (args.length != 3) {

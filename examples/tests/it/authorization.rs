@@ -24,7 +24,8 @@ const CHECKS: &[&str] = &[
 ];
 
 /// The fields of `Service` that handlers may use: none of them holds topics, groups or users.
-const OPEN_FIELDS: &[&str] = &["clock", "config", "metrics", "read_limits", "tasks", "traces"];
+const OPEN_FIELDS: &[&str] =
+    &["clock", "config", "decompressor", "metrics", "read_limits", "tasks", "traces"];
 
 /// The methods, by area, that handlers may call without a permission check, and why.
 const UNCHECKED: &[(&str, &[&str])] = &[

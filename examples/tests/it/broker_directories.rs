@@ -30,7 +30,7 @@ const DIRECTORIES: &[(&str, &str)] = &[
     ("tiering", "cluster replica error metrics"),
     ("relay", "cluster replica error metrics"),
     ("coordinator", "cluster replica error"),
-    ("cluster", "replica access error metrics time"),
+    ("cluster", "replica access budget error metrics time"),
     ("replica", "budget error metrics time"),
     // Shared by several layers.
     ("access", "error"),

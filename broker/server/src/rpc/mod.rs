@@ -273,7 +273,7 @@ impl Servers {
             methods: Arc::clone(&methods),
         };
         let handler = with_reflection(calls.into_handler(Routes::new(health)));
-        let decompressor = self.service.internals_for_node().node.decompressor();
+        let decompressor = Arc::clone(&self.service.decompressor);
         let handler = gzip::with_gzip(decompressor, self.service.tasks.clone(), handler);
         let handler = with_authentication(context, Arc::clone(&methods), handler);
         ClientServices { handler: observer.instrument(handler), methods }

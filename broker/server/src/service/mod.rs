@@ -161,7 +161,7 @@ pub(crate) use self::topics::update::{UpdatePlan, summary};
 use self::transactions::TransactionService;
 pub(crate) use self::transactions::kafka::AddPartitionsError;
 pub(crate) use self::transactions::offsets::KafkaTransactionOffsets;
-use crate::budget::ReadLimits;
+use crate::budget::{Decompressor, ReadLimits};
 use crate::cluster::Node;
 pub(crate) use crate::cluster::{
     KEPT_FILTERS_LEVEL, NodeId, NodeView, PartitionView, QueueSettings, ReassignError, ReplicaSet,
@@ -195,6 +195,7 @@ pub(crate) struct Service {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) config: Arc<Config>,
     pub(crate) read_limits: Arc<ReadLimits>,
+    pub(crate) decompressor: Arc<Decompressor>,
     pub(crate) traces: Arc<Traces>,
     internals: Internals,
     authorizer: Arc<Authorizer>,

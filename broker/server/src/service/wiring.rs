@@ -21,6 +21,7 @@ impl Service {
         traces: Arc<Traces>,
     ) -> Self {
         let shared = Shared::start(deps);
+        let decompressor = shared.node.decompressor();
         let quotas = QuotaService::new(&shared);
         let authentication = Authenticator::new(&shared, &quotas, provider);
         let partitions = PartitionService::new(&shared);
@@ -84,6 +85,7 @@ impl Service {
             metrics,
             config,
             read_limits,
+            decompressor,
             traces,
             internals,
             authorizer,

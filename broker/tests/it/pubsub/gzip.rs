@@ -8,15 +8,16 @@ use h2::client::SendRequest;
 use highwater_proto::pubsub::v1::{SubscribeRequest, SubscribeResponse};
 use prost::Message;
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 
 use super::{event, open, request};
 use crate::harness::{TestBroker, soon};
 
-async fn connect(broker: &TestBroker) -> SendRequest<Bytes> {
+/// Returns a client, and the task of its connection.
+async fn connect(broker: &TestBroker) -> (SendRequest<Bytes>, JoinSet<Result<(), h2::Error>>) {
     let socket = TcpStream::connect(broker.broker.client_addr()).await.unwrap();
     let (client, connection) = h2::client::handshake(socket).await.unwrap();
-    tokio::spawn(connection);
-    client
+    (client, JoinSet::from_iter([connection]))
 }
 
 fn gzip(message: &[u8]) -> Vec<u8> {
@@ -45,7 +46,7 @@ async fn call(client: &mut SendRequest<Bytes>, method: &str, data: &[u8]) -> Res
 async fn gzip_requests_are_decompressed_within_the_size_limit() {
     let broker = TestBroker::start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut client = connect(&broker).await;
+    let (mut client, _connection) = connect(&broker).await;
     let events = vec![event(None, &"x".repeat(1_000_000)); 3];
     let publish = gzip(&request("orders", "", events).encode_to_vec());
     call(&mut client, "Publish", &publish).await.unwrap();

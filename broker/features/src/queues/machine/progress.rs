@@ -4,15 +4,6 @@ use std::time::Duration;
 
 use super::queue::Queue;
 
-/// When a queue last made progress in one partition.
-#[derive(Debug, Default)]
-pub(super) struct Progress {
-    /// The time of the last delivery or acknowledgement.
-    made_at: Option<Duration>,
-    /// Since when it has had a backlog without interruption.
-    backlog_since: Option<Duration>,
-}
-
 /// The lack of progress in one or more partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stall {
@@ -39,7 +30,7 @@ impl Stall {
 
 impl Queue {
     pub(super) fn record_progress(&mut self) {
-        self.progress.made_at = Some(self.now());
+        self.progress_at = Some(self.now());
     }
 
     /// Notes whether messages wait for anything but a backoff or an operator.
@@ -49,16 +40,16 @@ impl Queue {
             && (self.is_ready()
                 || self.keys.waiting() > 0
                 || next_message < self.context.log.high_watermark);
-        let since = self.progress.backlog_since.unwrap_or(self.now());
-        self.progress.backlog_since = has_backlog.then_some(since);
+        let since = self.backlog_since.unwrap_or(self.now());
+        self.backlog_since = has_backlog.then_some(since);
     }
 
     pub(in crate::queues) fn stall(&mut self) -> Stall {
         self.observe_backlog();
         let elapsed = |since: Duration| self.now().saturating_sub(since);
         Stall {
-            waiting: self.progress.backlog_since.map_or(Duration::ZERO, elapsed),
-            idle: self.progress.made_at.map_or(Duration::MAX, elapsed),
+            waiting: self.backlog_since.map_or(Duration::ZERO, elapsed),
+            idle: self.progress_at.map_or(Duration::MAX, elapsed),
         }
     }
 }

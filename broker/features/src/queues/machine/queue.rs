@@ -17,7 +17,6 @@ use super::changes::Changes;
 use super::dead_letters::DeadLetters;
 use super::keys::Keys;
 use super::messages::Worker;
-use super::progress::Progress;
 use super::reservation::Reservation;
 use super::stamp::{Scope, Stamp};
 use super::survey::Survey;
@@ -130,7 +129,10 @@ pub(in crate::queues) struct Queue {
     pub(super) requested_at: Option<Duration>,
     /// Since when only workers of last resort have requested messages.
     pub(super) unclaimed_since: Option<Duration>,
-    pub(super) progress: Progress,
+    /// The time of the last delivery or acknowledgement.
+    pub(super) progress_at: Option<Duration>,
+    /// Since when messages have waited without interruption.
+    pub(super) backlog_since: Option<Duration>,
 }
 
 impl Queue {
@@ -162,7 +164,8 @@ impl Queue {
             handled: 0,
             requested_at: None,
             unclaimed_since: None,
-            progress: Progress::default(),
+            progress_at: None,
+            backlog_since: None,
         }
     }
 

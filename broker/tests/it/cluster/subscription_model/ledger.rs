@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
-use tokio::time::Instant;
+use highwater_broker::env::{Clock, SystemClock};
 
 use super::{KEYS, LOCK};
 
@@ -40,7 +41,7 @@ enum Fate {
     /// Held along with other jobs when its subscriber crashed.
     SharedCrash,
     /// Held when its stream's node stopped cleanly, at this time.
-    Interrupted(Instant),
+    Interrupted(Duration),
 }
 
 #[derive(Debug)]
@@ -64,6 +65,7 @@ struct State {
 pub(super) struct Ledger {
     seed: u64,
     is_ordered: bool,
+    clock: SystemClock,
     state: Mutex<State>,
 }
 
@@ -73,7 +75,7 @@ impl Ledger {
             |job: &Job| Entry { job: *job, attempt: 0, fate: Fate::Undelivered, is_handled: false };
         let entries = jobs.iter().map(entry).collect();
         let state = State { entries, latest: BTreeMap::new(), unfinished: u64::MAX };
-        Self { seed, is_ordered, state: Mutex::new(state) }
+        Self { seed, is_ordered, clock: SystemClock::new(), state: Mutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -85,7 +87,8 @@ impl Ledger {
         let entry = &mut state.entries[id as usize];
         if let Fate::Interrupted(at) = entry.fate {
             // Most of the lock is a margin for a slow machine.
-            assert!(at.elapsed() > LOCK / 3, "seed {seed}: S4: a clean stop lost the lock of {id}");
+            let elapsed = self.clock.monotonic() - at;
+            assert!(elapsed > LOCK / 3, "seed {seed}: S4: a clean stop lost the lock of {id}");
         }
         (entry.attempt, entry.fate) = (attempt, Fate::Delivered);
         let job = entry.job;
@@ -106,7 +109,7 @@ impl Ledger {
     }
 
     pub(super) fn interrupted(&self, held: &[(Job, u32)]) {
-        self.set_fate(held, Fate::Interrupted(Instant::now()));
+        self.set_fate(held, Fate::Interrupted(self.clock.monotonic()));
     }
 
     /// Records that a subscriber has given up the locks of an earlier stream.

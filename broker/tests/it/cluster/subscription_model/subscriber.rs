@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use highwater_broker::env::{Clock, SystemClock};
 use highwater_proto::pubsub::v1::{Delivery, Outcome};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 use tonic::{Code, Status};
 
 use super::Scenario;
@@ -78,13 +79,14 @@ async fn serve(
     let ledger = &scenario.ledger;
     let behavior = *[Leaves, Crashes, Crashes, Freezes, Forgets].choose(random).unwrap();
     let lifetime_ms = if behavior == Freezes { 3_000..7_000 } else { 100..3_000 };
-    let ends_at = Instant::now() + Duration::from_millis(random.random_range(lifetime_ms));
+    let lifetime = Duration::from_millis(random.random_range(lifetime_ms));
+    let age = SystemClock::new();
     let is_faulty = *scenario.has_faults.borrow();
     let mut forgotten = Vec::new();
     postpone_all(scenario, &stream, held);
     let mut handler = interval(HANDLER_TIME);
     handler.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !is_faulty || Instant::now() < ends_at {
+    while !is_faulty || age.monotonic() < lifetime {
         tokio::select! {
             biased;
             response = stream.next() => {

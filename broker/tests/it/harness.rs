@@ -521,7 +521,7 @@ pub(crate) fn error_metadata(status: &Status, name: &str) -> Option<String> {
 /// Sends an HTTP/1.1 GET. Returns the status code and the body.
 pub(crate) async fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut response = String::new();
     soon("an HTTP response", stream.read_to_string(&mut response)).await.unwrap();

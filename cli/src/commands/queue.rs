@@ -189,12 +189,15 @@ async fn describe(session: &Session, name: &str) -> Result<(), Failure> {
     }
     output::show(session.format(), &view, tables::description)?;
     if view.partitions.iter().any(|partition| partition.counts.ready > Some(0)) {
-        // The description is complete without the finding, which older brokers lack.
-        let attention = session.with_timeout(&context, admin.attention()).await;
-        for finding in attention.iter().flat_map(|attention| &attention.findings) {
-            if finding.kind == "queue_stalled" && finding.name == name {
-                notice(&finding.text);
+        let context = format!("checking whether '{name}' has stalled");
+        match session.with_timeout(&context, admin.attention()).await {
+            Ok(attention) => {
+                let stalls = attention.findings.iter().filter(|it| it.kind == "queue_stalled");
+                stalls.filter(|it| it.name == name).for_each(|it| notice(&it.text));
             }
+            // The description is complete without the finding, which older brokers lack.
+            Err(failure) if failure.has_reason(reason::UNIMPLEMENTED) => {}
+            Err(failure) => notice(failure.message()),
         }
     }
     Ok(())

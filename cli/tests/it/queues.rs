@@ -2,7 +2,10 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
+use highwater_proto::v1::QueueServiceReceiveRequest;
+use highwater_proto::v1::queue_service_client::QueueServiceClient;
 use highwater_testing::until;
 use serde_json::{Value, json};
 
@@ -146,6 +149,25 @@ fn backlog_and_dead_letters_are_searched_and_discarded() {
     let listed = &run("queue list --search JOB")[0];
     let keys = ["acknowledged", "purged", "waiting_dead_letters", "finished"];
     assert_eq!(keys.map(|key| &listed[key]), [0, 2, 1, 4]);
+}
+
+#[test]
+fn describe_explains_a_stall() {
+    let cluster = start(&["--order", "key", "--lock", "1h"], "a:1\na:2\n");
+    cluster.runtime.block_on(async {
+        let mut queues = QueueServiceClient::connect(format!("http://{}", cluster.server)).await;
+        let request = QueueServiceReceiveRequest {
+            queue: "jobs".to_owned(),
+            wait_ms_max: 60_000,
+            ..Default::default()
+        };
+        queues.as_mut().unwrap().receive(request).await.unwrap();
+        // A shorter wait is no stall, and each check starts a process.
+        tokio::time::sleep(Duration::from_secs(35)).await;
+    });
+    let notice = || stderr(&cluster.cli(&["queue", "describe", "jobs"]));
+    let is_explained = async || notice().contains("queue 'jobs' has made no progress for");
+    cluster.runtime.block_on(until("the explanation", is_explained));
 }
 
 #[test]

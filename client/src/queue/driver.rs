@@ -79,7 +79,7 @@ pub(super) type Item = Option<Result<Received, QueueError>>;
 /// can hang.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Drain {
-    /// Such a message waits for an idle worker.
+    /// Such a message waits for an idle worker. Only brokers before 0.6.0 ask for this.
     Waiting(Instant),
     /// The consumer holds such a message.
     Alone(Instant),

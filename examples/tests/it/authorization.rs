@@ -71,6 +71,7 @@ const UNCHECKED: &[(&str, &[&str])] = &[
             "cluster.features",
             "cluster.node_id",
             "cluster.node_view",
+            "cluster.wait_until_cut_off",
             "cluster.watch_stopping",
         ],
     ),

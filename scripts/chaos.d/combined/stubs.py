@@ -82,6 +82,8 @@ class Stream:
             iter(self.requests.get, None), metadata=connection.metadata
         )
         self.heard_at = time.monotonic()
+        # As the node has confirmed it. An older node ignores the request for one.
+        self.has_deadline = False
         self.is_confirmed = self.is_sending_closed = self.has_ended = False
         threading.Thread(target=self.read, daemon=True).start()
 
@@ -112,6 +114,7 @@ class Stream:
             self.has_ended = True
             return
         self.heard_at, self.is_confirmed = time.monotonic(), True
+        self.has_deadline |= response.open.ack_deadline_ms > 0
         yield response
 
     def settle(self, outcomes: Sequence[tuple[str, Outcome]], delay_ms: int) -> None:
@@ -122,6 +125,11 @@ class Stream:
                 outcome=f"OUTCOME_{outcome.name}",
                 delay_ms=delay_ms if outcome is Outcome.POSTPONE else 0,
             )
+        self.requests.put(request)
+
+    def extend(self, receipt: str) -> None:
+        request = messages.SubscribeRequest()
+        request.settlements.add(receipt=receipt, outcome="OUTCOME_EXTEND")
         self.requests.put(request)
 
     def close_sending(self) -> None:

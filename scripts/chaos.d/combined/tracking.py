@@ -44,6 +44,9 @@ OUTCOME_WEIGHTS = {
     Outcome.REJECT: 1,
 }
 POSTPONE_MS = 100
+# The first instance has a deadline, and leaves some events to it. Only the deadline can return them.
+ACK_DEADLINE_MS = 1_000
+FORGETTING_SHARE = 0.05
 # How often an acknowledged request is repeated, and how many of the latest ones are candidates.
 REPEATING_SHARE = 0.5
 REPEATABLE_REQUESTS = 10
@@ -164,6 +167,7 @@ class Tracking(Feature):
                 subscription="tracking",
                 ordered=True,
                 in_flight_max=IN_FLIGHT_MAX,
+                ack_deadline_ms=ACK_DEADLINE_MS if instance == 0 else 0,
             )
         stream = self.streams[instance]
         try:
@@ -186,7 +190,11 @@ class Tracking(Feature):
             for it in response.deliveries:
                 record = to_record(it)
                 history.deliver(instance, record, now)
-                if not stream.is_sending_closed:
+                if stream.is_sending_closed:
+                    continue
+                if stream.has_deadline and self.random.random() < FORGETTING_SHARE:
+                    stream.extend(it.receipt)
+                else:
                     (wanted,) = self.random.choices(
                         list(OUTCOME_WEIGHTS), list(OUTCOME_WEIGHTS.values())
                     )

@@ -52,8 +52,7 @@ pub(super) use self::exclude::SurveyRequest;
 use self::hand_off::HandOff;
 pub(super) use self::letter_index::LetterIndex;
 pub use self::messages::{
-    Action, Availability, Disconnect, Holding, NAME_BYTES_MAX as WORKER_NAME_BYTES_MAX, Outcome,
-    Receipt, Selection, Settlement, Worker,
+    Action, Availability, Disconnect, Holding, Outcome, Receipt, Selection, Settlement, Worker,
 };
 pub(super) use self::operator::Reopening;
 pub use self::progress::Stall;

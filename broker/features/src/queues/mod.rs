@@ -37,7 +37,7 @@ pub use self::letter_topic::{
 };
 pub use self::machine::{
     Action, Availability, Disconnect, Holding, Outcome, Receipt, Selection, Settlement, Stall,
-    WORKER_NAME_BYTES_MAX, Worker,
+    Worker,
 };
 pub use self::partition::QueuePartition;
 pub use self::pending_locks::PendingLocks;

@@ -109,6 +109,8 @@ fn start(
                     () = wait_until_set(&mut stopping) => {
                         fail(BrokerError::NotReady { why: "the node is shutting down".to_owned() })
                     }
+                    // The other nodes let the instance's lease expire.
+                    error = context.service.cluster().wait_until_cut_off() => fail(error),
                     () = context.service.requests().renew_lease_forever(&registered) => StreamEnd::Closed,
                     end_reason = run(&context, &mut session, registered.instance(), &mut inbound, &outbound) => end_reason,
                 };

@@ -162,14 +162,6 @@ impl Calls {
         self.methods.add(path, false)
     }
 
-    /// Passes the request bodies of a registered method through `wrap`, before they are decoded.
-    pub(super) fn wrap_bodies(&mut self, path: &'static str, wrap: fn(Body) -> Body) {
-        let call = self.by_path.remove(path).expect("the method is registered");
-        let wrapped =
-            move |request: http::Request<Body>, bytes_max| call(request.map(wrap), bytes_max);
-        self.add(path, Box::new(wrapped));
-    }
-
     fn add(&mut self, path: &'static str, call: Box<Call>) {
         self.by_path.insert(path, call);
     }

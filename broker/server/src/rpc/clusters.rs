@@ -92,10 +92,9 @@ async fn watch_metadata(
     let guard = context.service.metrics.stream_opened("metadata");
     let changes = changes.map(move |metadata| {
         let _open = &guard;
-        Ok(v1::WatchMetadataResponse { metadata: Some(metadata) })
+        v1::WatchMetadataResponse { metadata: Some(metadata) }
     });
-    let ended = context.wait_for_watch_end(caller, time_left);
-    Ok(Response::new(Box::pin(changes.take_until(Box::pin(ended)))))
+    Ok(context.watch_response(caller, time_left, changes))
 }
 
 async fn transfer_leadership(

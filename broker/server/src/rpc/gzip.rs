@@ -2,18 +2,16 @@
 //!
 //! See <https://github.com/grpc/grpc/blob/master/doc/compression.md>.
 
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::io::Read;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use flate2::read::MultiGzDecoder;
 use futures::{FutureExt, stream};
 use highwater_wire::batch::{BatchError, LARGE_MESSAGE_BYTES_MAX};
 use http::HeaderValue;
-use http_body::{Body as _, Frame};
+use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use tonic::Status;
 use tonic::body::Body;
@@ -36,6 +34,10 @@ pub(super) fn with_gzip(
 ) -> CallHandler {
     Arc::new(move |mut request| {
         let Some(encoding) = request.headers().get(ENCODING) else { return handler(request) };
+        if encoding != "gzip" && encoding != "identity" {
+            let why = format!("the compression {encoding:?} is not supported; use gzip");
+            return ready(Ok(advertise(Status::unimplemented(why).into_http()))).boxed();
+        }
         if encoding == "gzip" {
             request.headers_mut().remove(ENCODING);
             let gate = request.extensions().get::<Connection>().and_then(|it| it.gate.clone());
@@ -47,14 +49,13 @@ pub(super) fn with_gzip(
                     .into_body()
             });
         }
-        let advertise = |mut response: http::Response<Body>| {
-            response
-                .headers_mut()
-                .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity,gzip"));
-            response
-        };
-        handler(request).map(move |response| response.map(advertise)).boxed()
+        handler(request).map(|response| response.map(advertise)).boxed()
     })
+}
+
+fn advertise(mut response: http::Response<Body>) -> http::Response<Body> {
+    response.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity,gzip"));
+    response
 }
 
 /// The messages of one request.
@@ -80,7 +81,7 @@ impl Messages {
         let frames = stream::try_unfold(self, async |mut messages| {
             Ok::<_, Status>(messages.next_piece().await?.map(|it| (Frame::data(it), messages)))
         });
-        Body::new(Completed { body: Body::new(StreamBody::new(frames)), has_ended: false })
+        Body::new(StreamBody::new(frames))
     }
 
     /// Returns a prefix and its message in turns. So the reader can reject a large message, or wait
@@ -131,9 +132,6 @@ impl Messages {
             poll_fn(|context| self.admission.poll_admit(context, bytes)).await;
             match self.body.frame().await.transpose()? {
                 Some(frame) => self.received.put(frame.into_data().unwrap_or_default()),
-                None if !self.body.is_end_stream() => {
-                    return Err(Status::cancelled("the stream was reset"));
-                }
                 None if self.received.is_empty() => return Ok(None),
                 None => {
                     return Err(Status::internal("the stream ended in the middle of a message"));
@@ -160,29 +158,5 @@ impl Messages {
             Ok(None) => Err(Status::internal("a compressed message is not a valid gzip member")),
             Err(error) => Err(Status::resource_exhausted(error.to_string())),
         }
-    }
-}
-
-/// A body that reports that it has ended, as a request's body does unless it was reset.
-struct Completed {
-    body: Body,
-    has_ended: bool,
-}
-
-impl http_body::Body for Completed {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(context);
-        self.has_ended = matches!(polled, Poll::Ready(None));
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.has_ended
     }
 }

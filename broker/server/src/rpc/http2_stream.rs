@@ -25,8 +25,8 @@ const LINGER: Duration = Duration::from_millis(250);
 #[derive(Clone)]
 pub(super) struct RequestProgress(Arc<AtomicBool>);
 
-/// The body of a request. It ends without an error if the client cancels the call, and
-/// `is_end_stream` is false then.
+/// The body of a request. Every reset is an error: a client that has crashed behind a proxy must
+/// not seem to have finished its work.
 pub(super) struct RequestBody {
     stream: RecvStream,
     progress: RequestProgress,
@@ -62,11 +62,9 @@ impl http_body::Body for RequestBody {
             Some(Err(error)) => Err(error),
             None => ready!(self.stream.poll_trailers(context)).map(|it| it.map(Frame::trailers)),
         };
-        Poll::Ready(match frame {
-            Ok(frame) => frame.map(Ok),
-            Err(error) if matches!(error.reason(), Some(Reason::NO_ERROR | Reason::CANCEL)) => None,
-            Err(error) => Some(Err(Status::unavailable(format!("the request broke off: {error}")))),
-        })
+        // Not CANCELLED, which tonic takes for the end of the request.
+        let broke_off = |error| Status::unavailable(format!("the request broke off: {error}"));
+        Poll::Ready(frame.map_err(broke_off).transpose())
     }
 
     fn is_end_stream(&self) -> bool {

@@ -1,14 +1,18 @@
 //! The state shared by a listener's gRPC services. The listener's name selects the addresses in
 //! responses, so that its clients can reach them.
 
+use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{FutureExt, Stream, stream};
 use highwater_wire::deletion::WARNING_KEY;
 use highwater_wire::v1;
 use http::HeaderMap;
+use tokio_stream::StreamExt;
 use tonic::{Response, Status};
 
+use super::calls::ResponseStream;
 use super::status;
 use crate::access::Principal;
 use crate::config::DEFAULT_LISTENER;
@@ -91,15 +95,27 @@ impl ListenerContext {
         Ok(response)
     }
 
-    /// Completes when a watch must end: the node stops, the deadline passes, or the caller's
-    /// credential is no longer valid.
-    pub(super) async fn wait_for_watch_end(self, caller: Principal, deadline: Option<Duration>) {
-        let mut stopping = self.service.cluster().watch_stopping();
-        tokio::select! {
-            () = wait_until_set(&mut stopping) => {}
-            () = expired(deadline) => {}
-            () = self.service.authorizer().access_revoked(&caller) => {}
-        }
+    /// Streams the `changes` of the metadata until the node stops, the deadline passes, or the
+    /// caller's credential is no longer valid. The stream fails if the node is cut off.
+    pub(super) fn watch_response<T: Send + 'static>(
+        self,
+        caller: Principal,
+        deadline: Option<Duration>,
+        changes: impl Stream<Item = T> + Send + 'static,
+    ) -> Response<ResponseStream<T>> {
+        let ended = async move {
+            let cluster = self.service.cluster();
+            let mut stopping = cluster.watch_stopping();
+            let failure = tokio::select! {
+                () = wait_until_set(&mut stopping) => None,
+                () = expired(deadline) => None,
+                () = self.service.authorizer().access_revoked(&caller) => None,
+                error = cluster.wait_until_cut_off() => Some(Err(self.status(&error.into()))),
+            };
+            stream::iter([failure, None])
+        };
+        let changes = changes.map(|change| Some(Ok(change))).chain(stream::iter([None]));
+        Response::new(Box::pin(changes.merge(ended.flatten_stream()).map_while(identity)))
     }
 
     /// Like [`Self::detail`], for an error that may come from another node.

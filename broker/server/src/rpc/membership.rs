@@ -18,7 +18,7 @@ use crate::groups::{
     Activity, ActivityReport, Heartbeat, MemberOffset, OwnedPartition, RemovalReason, ToMember,
     check_partition_count,
 };
-use crate::service::{CallError, GroupSession};
+use crate::service::{CallError, GroupSession, millis};
 
 /// The capacity of the queue from the stream's task to the connection.
 const QUEUED_MAX: usize = 4;
@@ -240,8 +240,4 @@ fn fenced(cause: &'static str, why: &'static str) -> BrokerError {
 
 fn owned(it: v1::OwnedPartition) -> OwnedPartition {
     OwnedPartition { topic: it.topic, partition: it.partition, epoch: it.epoch }
-}
-
-fn millis(duration: Duration) -> u32 {
-    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }

@@ -70,10 +70,8 @@ async fn watch(
         .watch_instances(&caller, service)
         .map_err(|error| context.status(&error.into()))?;
     let guard = context.service.metrics.stream_opened("registry");
-    let ended = context.clone().wait_for_watch_end(caller, time_left);
-    let changes = changes.map(move |message| {
+    let changes = changes.inspect(move |_| {
         let _open = &guard;
-        Ok(message)
     });
-    Ok(Response::new(Box::pin(changes.take_until(Box::pin(ended)))))
+    Ok(context.watch_response(caller, time_left, changes))
 }

@@ -1,8 +1,8 @@
-//! Ends the reads of a node that reaches the leader of none of a topic's partitions.
+//! Ends a stream whose node reaches none of the leaders that feed it.
 //!
 //! Such a node is probably cut off. Its streams would stay open and empty, while their clients could
-//! be served by another node. The metadata group plays no part, because partitions outlive its
-//! majority (ADR 29).
+//! be served by another node. For a topic's streams the metadata group plays no part, because
+//! partitions outlive its majority (ADR 29).
 
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ pub(super) fn live_leader(node: &Node, partition: &PartitionView) -> Option<Node
 }
 
 fn reaches_a_leader(node: &Node, topic: &TopicView) -> bool {
-    topic.partitions.iter().any(|partition| live_leader(node, partition).is_some())
+    let mut leaders = topic.partitions.iter().filter_map(|partition| live_leader(node, partition));
+    leaders.any(|leader| node.reaches(leader))
 }
 
 fn unreachable_error(node: &Node, topic: &TopicView) -> BrokerError {
@@ -46,6 +47,21 @@ pub(super) async fn check_reachable(node: &Node, topic: &TopicView) -> Result<()
         }
     };
     tokio::time::timeout(OPEN_WAIT_MAX, elected).await.map_err(|_| unreachable_error(node, topic))
+}
+
+/// Completes once the metadata may have been changing without this node for longer than an election
+/// takes. A node that reaches most others knows that they have no metadata leader either.
+pub(super) async fn wait_until_cut_off(node: &Node) -> BrokerError {
+    let mut cut_off_for = Duration::ZERO;
+    while cut_off_for <= LEADERLESS_MAX {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let (leader, view) = (node.metadata_leader(), node.shared_view());
+        let is_connected = (leader != 0 && node.reaches(leader))
+            || 2 * view.nodes.keys().filter(|id| node.reaches(**id)).count() > view.nodes.len();
+        cut_off_for = if is_connected { Duration::ZERO } else { cut_off_for + CHECK_INTERVAL };
+    }
+    let why = format!("node {} reaches no majority of the nodes; try another node", node.id());
+    BrokerError::NotReady { why }
 }
 
 /// Remembers since when one read has had no leader.

@@ -50,6 +50,7 @@ mod transactions;
 mod wiring;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_wire::v1;
 use tokio::sync::watch;
@@ -404,6 +405,10 @@ pub(crate) fn reject_internal_topic(name: &str) -> Result<(), BrokerError> {
 
 fn count(n: usize) -> u32 {
     u32::try_from(n).unwrap_or(u32::MAX)
+}
+
+pub(crate) fn millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

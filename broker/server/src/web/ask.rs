@@ -20,6 +20,7 @@ use super::http_error::HttpError;
 use super::parameters::Parameters;
 use super::streams::with_json_data;
 use super::views::{ReplyView, UnresponsiveInstancesView};
+use crate::service::millis;
 
 pub(super) const ASK_PATH: &str = "/v1/services/{service}/ask";
 
@@ -47,8 +48,7 @@ pub(super) async fn ask(
         service,
         value: body.into_bytes(),
         headers: forwarded_headers(&head.headers),
-        timeout_ms: timeout
-            .map_or(0, |it| u32::try_from(it.as_millis()).unwrap_or(u32::MAX).max(1)),
+        timeout_ms: timeout.map_or(0, |it| millis(it).max(1)),
         idempotent: parameters.boolean("idempotent")?,
     };
     if parameters.boolean("all")? {

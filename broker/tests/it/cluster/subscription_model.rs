@@ -4,9 +4,18 @@
 //! scale, and whose events may include poison. Several seeds share a cluster, whose nodes stop and
 //! are cut off. A seed fixes the plan, but not the interleaving.
 //!
+//! | rule | |
+//! | --- | --- |
+//! | S1 | no event waits for a busy worker to become idle, and every queue drains after the faults |
+//! | S2 | an event that only shared a worker with poison is not given up |
+//! | S3 | a node that is cut off ends its streams |
+//! | S4 | a key's events arrive in order, and a node's clean stop loses no lock |
+//! | S5 | exactly the queues that make no progress are reported, with the cause |
+//!
 //! `HIGHWATER_SUBSCRIPTION_SEEDS=0..1000` selects other seeds.
 
 mod ledger;
+mod status;
 mod subscriber;
 
 use std::ops::Range;
@@ -19,13 +28,11 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 use self::ledger::{Job, Kind, Ledger};
 use super::nodes::{Nodes, stable_leaders};
 use super::revocation::test_cluster::TestCluster;
-use crate::harness::soon;
-use crate::pubsub::{Subscriber, event, open, request, stub};
+use crate::pubsub::{event, request};
 use crate::queues::client::map;
 
 const SEEDS_PER_CLUSTER: usize = 25;
@@ -152,33 +159,6 @@ async fn restart(nodes: &mut Nodes, index: usize) {
     sleep(FAULT_INTERVAL).await;
 }
 
-/// Cuts a node off until its streams have ended.
-async fn cut_off(cluster: &TestCluster, index: usize) {
-    let mut stub = stub(&cluster.nodes.broker(index).client_addr().to_string()).await;
-    let opens = [open("idle", "", ""), open("idle", "idle", "")];
-    let mut streams = Vec::new();
-    for open in opens.clone() {
-        streams.push(Subscriber::open(&mut stub, open).await.unwrap());
-    }
-    cluster.set_reachable(index, false);
-    for mut stream in streams {
-        let ended = async {
-            loop {
-                if let Err(status) = stream.next().await {
-                    return status.code();
-                }
-            }
-        };
-        assert_eq!(soon("S3: a stream on a cut-off node ending", ended).await, Code::Unavailable);
-    }
-    for open in opens {
-        let opened = Subscriber::open(&mut stub, open).await;
-        assert_eq!(opened.unwrap_err().code(), Code::Unavailable, "S3: a new stream");
-    }
-    cluster.set_reachable(index, true);
-    cluster.nodes.all_ready().await;
-}
-
 /// Returns the selected seeds with this parity, divided among clusters.
 fn seeds(parity: u64) -> Vec<Vec<u64>> {
     let parse = |text: String| -> Option<Range<u64>> {
@@ -194,7 +174,10 @@ fn seeds(parity: u64) -> Vec<Vec<u64>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriptions_on_one_node_drain_after_faults() {
     for seeds in seeds(0) {
-        let mut nodes = Nodes::prepare(|config| config.node.seeds.clear());
+        let mut nodes = Nodes::prepare(|config| {
+            config.node.seeds.clear();
+            status::enable_console(config);
+        });
         nodes.run_until_ready(0).await;
         let has_faults = watch::Sender::new(true);
         let scenarios = prepare(&seeds, &nodes, &has_faults).await;
@@ -202,24 +185,32 @@ async fn subscriptions_on_one_node_drain_after_faults() {
             restart(&mut nodes, 0).await;
             restart(&mut nodes, 0).await;
             has_faults.send_replace(false);
+            status::check_stall_is_reported(&nodes).await;
         };
         tokio::join!(scenarios, faults);
+        status::check_no_stall_is_reported(&nodes).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriptions_on_three_nodes_drain_after_faults() {
     for seeds in seeds(1) {
-        let mut cluster = TestCluster::start(stable_leaders).await;
+        let mut cluster = TestCluster::start(|config| {
+            stable_leaders(config);
+            status::enable_console(config);
+        })
+        .await;
         cluster.nodes.clients(0).create_topic("idle", 3).await;
         let has_faults = watch::Sender::new(true);
         let scenarios = prepare(&seeds, &cluster.nodes, &has_faults).await;
         let mut random = SmallRng::seed_from_u64(seeds[0]);
         let faults = async {
             restart(&mut cluster.nodes, random.random_range(0..3)).await;
-            cut_off(&cluster, random.random_range(0..3)).await;
+            status::cut_off(&cluster, random.random_range(0..3)).await;
             has_faults.send_replace(false);
+            status::check_stall_is_reported(&cluster.nodes).await;
         };
         tokio::join!(scenarios, faults);
+        status::check_no_stall_is_reported(&cluster.nodes).await;
     }
 }

@@ -62,3 +62,16 @@ async fn gzip_requests_are_decompressed_within_the_size_limit() {
     assert_eq!(call(&mut client, "Publish", &with_size(1 << 30)).await, invalid_argument);
     assert_eq!(call(&mut client, "Publish", b"no").await, internal);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_compressions_are_rejected_with_the_supported_ones() {
+    let broker = TestBroker::start().await;
+    let (mut client, _connection) = connect(&broker).await;
+    let head = http::Request::post("http://node/highwater.pubsub.v1.PubSubService/Subscribe")
+        .header("content-type", "application/grpc")
+        .header("grpc-encoding", "zstd");
+    let (response, _stream) = client.send_request(head.body(()).unwrap(), true).unwrap();
+    let response = soon("the response", response).await.unwrap();
+    assert_eq!(response.headers()["grpc-status"], "12");
+    assert_eq!(response.headers()["grpc-accept-encoding"], "identity,gzip");
+}

@@ -278,6 +278,27 @@ async fn unsettled_event_returns_at_its_deadline_until_it_is_exhausted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn several_events_that_hang_a_silent_subscriber_are_all_exhausted() {
+    for limit in ["1", "3"] {
+        let (broker, mut stub) = start_node(&[("max_deliveries", limit)], &["a", "b"]).await;
+        let _subscriber = subscribe_with_deadline(&mut stub, 100).await;
+        Queue::new(&broker.clients()).until_counts(|counts| counts.dead_lettered == 2).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_that_wait_behind_a_hung_one_outlast_their_deliveries() {
+    let (broker, mut stub) = start_node(&[("max_deliveries", "3")], &["a", "b", "c"]).await;
+    let mut hung = subscribe_with_deadline(&mut stub, 1_000).await;
+    let mut last_attempts = 0;
+    while last_attempts < 3 {
+        last_attempts += hung.receive(1).await.iter().filter(|it| it.attempt == 3).count();
+    }
+    let counts = Queue::new(&broker.clients()).get().await.unwrap().partitions[0].counts.unwrap();
+    assert_eq!(counts.acknowledged + counts.dead_lettering, 0, "{counts:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn extension_sets_the_deadline_and_closing_counts_a_failure() {
     let (_broker, mut stub) = start_node(&[], &["shortened", "held"]).await;
     let mut subscriber = subscribe_with_deadline(&mut stub, 3_600_000).await;
@@ -302,6 +323,10 @@ async fn retry_settings_apply_to_a_new_subscription_and_must_match_an_existing_o
     let mut request = open(TOPIC, "billing", "");
     (request.max_deliveries, request.backoff_ms) = (4, 250);
     request.dead_letter_topic = "failed".into();
+    let mut only_limit = open(TOPIC, "quick", "");
+    only_limit.backoff_max_ms = 500;
+    let quick = Subscriber::open(&mut stub, only_limit).await.unwrap().confirmation;
+    assert_eq!(quick.open.unwrap().backoff_ms, 500);
     let first = Subscriber::open(&mut stub, request.clone()).await.unwrap().confirmation;
     let second =
         Subscriber::open(&mut stub, open(TOPIC, "billing", "")).await.unwrap().confirmation;

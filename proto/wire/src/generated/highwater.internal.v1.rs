@@ -2116,6 +2116,9 @@ pub struct DescribedQueue {
     /// The time since any of them made progress. 0 from older nodes.
     #[prost(uint64, tag = "6")]
     pub idle_ms: u64,
+    /// Whether messages have since gone to a subscriber that misses its deadlines.
+    #[prost(bool, tag = "7")]
+    pub is_probing: bool,
 }
 /// One partition's part of a step on dead letters.
 #[derive(Clone, PartialEq, ::prost::Message)]

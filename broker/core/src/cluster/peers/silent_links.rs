@@ -21,6 +21,13 @@ impl Node {
         links.retain(|peer, _| self.feature_level_of(*peer) >= RELAY_LEVEL);
         links
     }
+
+    /// Whether a node is alive, and has not reported that it receives nothing from this one.
+    #[doc(hidden)]
+    pub fn reaches(&self, node: NodeId) -> bool {
+        self.is_alive(node)
+            && !self.received_status(node).is_some_and(|it| is_silent(&it, self.id()))
+    }
 }
 
 impl NodeStatuses {

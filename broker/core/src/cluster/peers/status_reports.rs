@@ -28,6 +28,10 @@ impl Node {
         NodeStatuses { own: self.id(), by_node }
     }
 
+    pub(super) fn received_status(&self, node: NodeId) -> Option<Arc<NodeStatus>> {
+        self.inner.statuses.received.lock().get(&node).cloned()
+    }
+
     /// Whether a node's disk has stalled, so that its replicas can confirm no new entry.
     #[doc(hidden)]
     pub fn is_disk_stalled(&self, node: NodeId) -> bool {

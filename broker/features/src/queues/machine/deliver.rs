@@ -249,8 +249,9 @@ impl Queue {
         }
         self.deliveries += 1;
         // Probing a worker that may be frozen is not progress.
-        if self.unclaimed_since.take().is_none() {
-            self.record_progress();
+        match self.unclaimed_since.take() {
+            Some(_) => self.is_probing = true,
+            None => self.record_progress(),
         }
         let (reliance, durability) = match is_stored {
             true => (duration, Durability::Stored),
@@ -289,6 +290,7 @@ impl Queue {
         let expires_at = limit_at.min(self.now() + settings.lock.max(reliance));
         Lock {
             worker: worker.clone(),
+            previous_worker: None,
             stamp,
             expires_at,
             limit_at,

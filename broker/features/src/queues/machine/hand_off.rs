@@ -179,6 +179,7 @@ impl Queue {
             for locks in &handed_off.locks {
                 let lock = Lock {
                     worker: worker.clone(),
+                    previous_worker: None,
                     stamp: Stamp(locks.stamp),
                     expires_at: now + Duration::from_millis(locks.expires_in_ms),
                     limit_at: now + Duration::from_millis(locks.limit_in_ms),

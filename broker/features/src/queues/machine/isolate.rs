@@ -111,7 +111,7 @@ impl Queue {
     /// Makes a suspect ready.
     pub(super) fn offer_suspect(&mut self, offset: u64) {
         // One that a worker has only released must not begin its wait again.
-        if self.suspects.ready.is_empty() && self.suspects.idle_wait_until.is_zero() {
+        if self.suspects.ready.is_empty() && self.suspects.idle_wait_until.is_none() {
             self.wait_for_idle_worker();
         }
         self.suspects.ready.insert(offset);
@@ -119,7 +119,11 @@ impl Queue {
 
     fn wait_for_idle_worker(&mut self) {
         let wait = IDLE_WAIT_MAX.min(self.definition.settings.lock);
-        self.suspects.idle_wait_until = self.now() + wait;
+        self.suspects.idle_wait_until = Some(self.now() + wait);
+    }
+
+    fn is_waiting_for_idle_worker(&self) -> bool {
+        self.suspects.idle_wait_until.is_some_and(|until| self.now() < until)
     }
 
     /// Records the delivery of a suspect.
@@ -147,7 +151,7 @@ impl Queue {
     pub(super) fn acquit(&mut self) {
         self.suspects.successes += 1;
         self.suspects.yields = true;
-        self.suspects.idle_wait_until = Duration::ZERO;
+        self.suspects.idle_wait_until = None;
     }
 
     /// Records that a delivery has lost its worker. Returns whether that exhausts the message once
@@ -162,9 +166,10 @@ impl Queue {
         let counts_fully =
             was_alone || limit == 1 || self.locks[&offset].worker.kind == WorkerKind::Member;
         let limit = if counts_fully { limit } else { limit.saturating_add(SHARED_CRASHES_MAX) };
-        // The wait begins again once a suspect is ready.
-        self.suspects.idle_wait_until = Duration::ZERO;
-        if !self.suspects.ready.is_empty() {
+        // The restarted worker is worth another wait, but a crash loop must not prolong one.
+        if self.suspects.ready.is_empty() {
+            self.suspects.idle_wait_until = None;
+        } else if !self.is_waiting_for_idle_worker() {
             self.wait_for_idle_worker();
         }
         (failures >= limit, delay)
@@ -189,7 +194,7 @@ impl Queue {
         }
         let prefers_idle = self.prefers_idle_worker(first, worker.kind);
         let is_idle = prefers_idle && availability.is_idle && !self.has_locks_of(worker);
-        if prefers_idle && !is_idle && self.now() < self.suspects.idle_wait_until {
+        if prefers_idle && !is_idle && self.is_waiting_for_idle_worker() {
             return None;
         }
         if !availability.is_response_empty {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Longer names of workers are shortened.
-pub const NAME_BYTES_MAX: usize = 128;
+const NAME_BYTES_MAX: usize = 128;
 
 /// A receiver of messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,12 @@ impl Worker {
     }
 
     fn new(id: u64, kind: WorkerKind, name: &str) -> Self {
-        Self { id, kind, name: shortened(name, NAME_BYTES_MAX).into(), stream_id: 0 }
+        Self { id, kind, name: Self::listed_name(name).into(), stream_id: 0 }
+    }
+
+    /// Returns the name under which a worker of this `name` is listed.
+    pub fn listed_name(name: &str) -> &str {
+        shortened(name, NAME_BYTES_MAX)
     }
 
     pub fn on_stream(self, stream_id: u64) -> Self {

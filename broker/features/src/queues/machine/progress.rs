@@ -11,15 +11,21 @@ pub struct Stall {
     pub waiting: Duration,
     /// The time since any of them made progress.
     pub idle: Duration,
+    /// Whether messages have since gone to a subscriber that misses its deadlines.
+    pub is_probing: bool,
 }
 
 impl Stall {
     /// That of no partitions.
-    pub const NONE: Self = Self { waiting: Duration::ZERO, idle: Duration::MAX };
+    pub const NONE: Self = Self { waiting: Duration::ZERO, idle: Duration::MAX, is_probing: false };
 
     #[must_use]
     pub fn merge(self, other: Self) -> Self {
-        Self { waiting: self.waiting.max(other.waiting), idle: self.idle.min(other.idle) }
+        Self {
+            waiting: self.waiting.max(other.waiting),
+            idle: self.idle.min(other.idle),
+            is_probing: self.is_probing || other.is_probing,
+        }
     }
 
     /// Returns for how long messages have waited while no partition made progress.
@@ -30,7 +36,7 @@ impl Stall {
 
 impl Queue {
     pub(super) fn record_progress(&mut self) {
-        self.progress_at = Some(self.now());
+        (self.progress_at, self.is_probing) = (Some(self.now()), false);
     }
 
     /// Notes whether messages wait for anything but a backoff or an operator.
@@ -50,6 +56,7 @@ impl Queue {
         Stall {
             waiting: self.backlog_since.map_or(Duration::ZERO, elapsed),
             idle: self.progress_at.map_or(Duration::MAX, elapsed),
+            is_probing: self.is_probing,
         }
     }
 }

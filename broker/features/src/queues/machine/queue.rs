@@ -44,6 +44,8 @@ pub(super) enum Durability {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Lock {
     pub(super) worker: Worker,
+    /// The worker from whose stream it has moved. Behind a proxy, that stream may still be open.
+    pub(super) previous_worker: Option<u64>,
     pub(super) stamp: Stamp,
     pub(super) expires_at: Duration,
     /// It cannot be extended beyond this time.
@@ -131,6 +133,8 @@ pub(in crate::queues) struct Queue {
     pub(super) unclaimed_since: Option<Duration>,
     /// The time of the last delivery or acknowledgement.
     pub(super) progress_at: Option<Duration>,
+    /// Whether a worker of last resort has had a delivery since then.
+    pub(super) is_probing: bool,
     /// Since when messages have waited without interruption.
     pub(super) backlog_since: Option<Duration>,
 }
@@ -165,6 +169,7 @@ impl Queue {
             requested_at: None,
             unclaimed_since: None,
             progress_at: None,
+            is_probing: false,
             backlog_since: None,
         }
     }

@@ -45,6 +45,7 @@ impl Queue {
             let epoch = self.context.takeover.leader_epoch;
             let lock = Lock {
                 worker: Worker::request("unknown"),
+                previous_worker: None,
                 stamp: Stamp::new(epoch, 0, 0, self.deliveries),
                 expires_at: until + settings.lock,
                 limit_at: until + settings.lock_max,

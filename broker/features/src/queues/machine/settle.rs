@@ -59,7 +59,10 @@ impl Queue {
         }
         let lock = self.locks.get(&offset);
         let is_valid = match (action, lock) {
-            (_, Some(lock)) if lock.stamp == stamp => true,
+            (_, Some(lock)) if lock.stamp == stamp => {
+                let has_moved = worker.has_stream() && lock.previous_worker == Some(worker.id);
+                !has_moved || matches!(action, Action::Acknowledge)
+            }
             (Action::Acknowledge, Some(lock)) => lock.worker.is(worker),
             (Action::Acknowledge, None) if self.is_finishing(offset) => return Outcome::Done,
             (Action::Acknowledge, None) => self.admit_delivered(offset),
@@ -179,6 +182,9 @@ impl Queue {
         let (now, duration) = (self.now(), self.definition.settings.lock);
         let Some(lock) = self.locks.get_mut(&offset) else { return Outcome::Stale };
         let duration = duration.max(lock.reliance);
+        if lock.worker.has_stream() && worker.has_stream() && !lock.worker.is(worker) {
+            lock.previous_worker = Some(lock.worker.id);
+        }
         // Only the request that received the message carried the name that its worker chose.
         if (lock.worker.kind, worker.kind) != (WorkerKind::Request, WorkerKind::Request) {
             lock.worker.clone_from(worker);

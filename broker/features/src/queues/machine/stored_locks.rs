@@ -126,6 +126,7 @@ impl Queue {
         let expires_at = self.now() + remaining.max(GRACE_PERIOD);
         Lock {
             worker: Worker::request(&stored.worker),
+            previous_worker: None,
             stamp: Stamp(stored.stamp),
             expires_at,
             limit_at: expires_at + Duration::from_millis(stored.extendable_ms.into()),

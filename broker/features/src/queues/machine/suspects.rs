@@ -13,7 +13,7 @@ pub(super) struct Suspects {
     /// The locked messages that may crash their workers.
     pub(super) trials: BTreeMap<u64, Trial>,
     /// Until then, a message that may crash its worker is delivered only to an idle one.
-    pub(super) idle_wait_until: Duration,
+    pub(super) idle_wait_until: Option<Duration>,
     /// Suspects take turns from this offset on, and other messages get a turn after the last. So one
     /// that keeps failing without a backoff starves neither.
     pub(super) turn: u64,

@@ -1,7 +1,6 @@
 //! `highwater.pubsub.v1.PubSubService`, which any node serves completely.
 
 mod publish;
-mod resets;
 mod status;
 pub(super) mod subscribe;
 

@@ -12,7 +12,6 @@ use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::resets;
 use super::status::status;
 use crate::access::Principal;
 use crate::budget::Reservation;
@@ -45,7 +44,6 @@ pub(in crate::rpc) fn register_methods(
     links: Arc<dyn WorkLinks>,
 ) {
     calls.stream(PATH, &(Arc::clone(&context.service), links), subscribe);
-    calls.wrap_bodies(PATH, resets::report);
 }
 
 /// Starts the task of a stream.

@@ -9,7 +9,8 @@ use tokio::sync::watch;
 
 use super::ClusterService;
 use crate::cluster::ReadyState;
-use crate::service::{NodeId, NodeView};
+use crate::error::BrokerError;
+use crate::service::{NodeId, NodeView, leader_watch};
 
 impl ClusterService {
     pub(crate) fn node_id(&self) -> NodeId {
@@ -61,6 +62,11 @@ impl ClusterService {
     /// Becomes true when the node begins to shut down.
     pub(crate) fn watch_stopping(&self) -> watch::Receiver<bool> {
         self.node.watch_stopping()
+    }
+
+    /// Completes when the streams that depend on current metadata must end.
+    pub(crate) async fn wait_until_cut_off(&self) -> BrokerError {
+        leader_watch::wait_until_cut_off(&self.node).await
     }
 
     pub(in crate::service) fn live_nodes(&self) -> Vec<NodeId> {

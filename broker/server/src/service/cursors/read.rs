@@ -18,11 +18,11 @@ use crate::budget::Reservation;
 use crate::cluster::peer::PeerError;
 use crate::cluster::{NodeId, SharedView, TopicView};
 use crate::error::BrokerError;
-use crate::service::Isolation;
 use crate::service::consume::decode;
 use crate::service::consume::many_partitions::{ResponseMemory, SLICE_BYTES_MAX, needs_fetch};
 use crate::service::error::{CallError, from_peer};
 use crate::service::partitions::describe::DescribeFor;
+use crate::service::{Isolation, millis};
 
 /// Maximum record count and memory of one fetch. Its payload limit does not bound empty records
 /// and headers.
@@ -119,7 +119,7 @@ impl CursorService {
             positions: positions.iter().map(to_wire).collect(),
             bytes_max: u32::try_from(bounds.bytes_max).unwrap_or(u32::MAX),
             records_max: bounds.records_max,
-            wait_ms_max: u32::try_from(bounds.wait.as_millis()).unwrap_or(u32::MAX),
+            wait_ms_max: millis(bounds.wait),
             node_id: self.node.id(),
         };
         let (reads, memory) = if leader == self.node.id() {

@@ -17,8 +17,8 @@ use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, within};
 use crate::cluster::{GroupId, MirrorState, MirrorView, NodeId, group_by_node};
 use crate::error::BrokerError;
 use crate::mirrors::target::{Reports, concurrently, partition_report};
-use crate::service::CallError;
 use crate::service::error::{from_peer, invalid};
+use crate::service::{CallError, millis};
 
 /// The most partitions in one request, which keeps its response small.
 pub(super) const REQUEST_PARTITIONS_MAX: usize = 2_000;
@@ -46,7 +46,7 @@ impl MirrorService {
         request: Request,
         wait: Duration,
     ) -> Result<CallMirrorResponse, CallError> {
-        let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+        let wait_ms = millis(wait);
         let call = CallMirrorRequest { mirror_id: mirror.id, wait_ms, ..call_for(request) };
         match self.node.metadata_leader() {
             0 => Err(BrokerError::NotLeader { leader: None }.into()),

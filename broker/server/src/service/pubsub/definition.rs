@@ -15,7 +15,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::{QueueOrder, QueueSettings, QueueView, check_topic_name};
 use crate::error::{BrokerError, QueueErrorKind};
 use crate::service::error::invalid;
-use crate::service::{CallError, StartPosition, reject_internal_topic};
+use crate::service::{CallError, StartPosition, millis, reject_internal_topic};
 
 /// After this long without the metadata leader, a queue that this node knows is opened anyway.
 const CONFIRM_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -101,7 +101,7 @@ impl PubSubService {
         open: &Open,
         start: Option<StartPosition>,
     ) -> Result<bool, CallError> {
-        let mut settings = retry_settings(open);
+        let mut settings = retry_settings(&with_fitting_backoff(open.clone()));
         if open.ordered {
             settings.insert("order".to_owned(), "key".to_owned());
         }
@@ -163,10 +163,6 @@ impl PubSubService {
     }
 }
 
-pub(super) fn millis(duration: Duration) -> u32 {
-    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
-}
-
 /// Returns a queue's settings in the form of a request that opens it.
 pub(super) fn applied_settings(queue: &QueueView) -> Open {
     let (settings, mut open) = (&queue.settings, Open::default());
@@ -177,6 +173,17 @@ pub(super) fn applied_settings(queue: &QueueView) -> Open {
     (open.backoff_ms, open.backoff_max_ms) =
         (millis(settings.backoff), millis(settings.backoff_max));
     open.dead_letter_topic = settings.dead_letter_target().unwrap_or_default().to_owned();
+    open
+}
+
+/// Sets the other end of the backoff's range, if `open` sets one beyond that end's default.
+fn with_fitting_backoff(mut open: Open) -> Open {
+    let default = QueueSettings::defaults(&open.subscription);
+    if open.backoff_ms == 0 && open.backoff_max_ms < millis(default.backoff) {
+        open.backoff_ms = open.backoff_max_ms;
+    } else if open.backoff_max_ms == 0 && open.backoff_ms > millis(default.backoff_max) {
+        open.backoff_max_ms = open.backoff_ms;
+    }
     open
 }
 

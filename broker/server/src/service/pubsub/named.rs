@@ -25,7 +25,7 @@ use tokio_stream::StreamMap;
 
 pub(crate) use self::machine::Ending;
 use self::machine::{Machine, Output, Pulled, QueueTraits};
-use super::definition::{applied_settings, millis};
+use super::definition::applied_settings;
 use super::{PubSubService, events};
 use crate::access::Principal;
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
@@ -33,12 +33,12 @@ use crate::cluster::{NodeId, QueueOrder, QueueView, SharedView};
 use crate::env::random_seed;
 use crate::error::BrokerError;
 use crate::net::wait_until_set;
-use crate::queues::WORKER_NAME_BYTES_MAX;
+use crate::queues::Worker;
 use crate::service::error::{invalid, node_is_stopping};
 use crate::service::leader_watch::{LeaderWatch, check_reachable};
 use crate::service::queues::{check_max, held_bytes, payload_bytes, worker_name};
 use crate::service::quotas::buckets::Limit;
-use crate::service::{CallError, count};
+use crate::service::{CallError, count, millis};
 
 const IN_FLIGHT_DEFAULT: usize = 100;
 const ACK_DEADLINES_MS: RangeInclusive<u32> = 100..=12 * 60 * 60 * 1_000;
@@ -140,9 +140,7 @@ impl PubSubService {
                 () = wait_until_set(stopping) => {}
             }
         };
-        let client_id = worker_name(&principal, &open.client_name);
-        let client_id =
-            client_id[..client_id.floor_char_boundary(WORKER_NAME_BYTES_MAX)].to_owned();
+        let client_id = Worker::listed_name(&worker_name(&principal, &open.client_name)).to_owned();
         let mut applied = applied_settings(&queue);
         (applied.in_flight_max, applied.ack_deadline_ms) =
             (count(in_flight_max), open.ack_deadline_ms);
@@ -202,7 +200,7 @@ impl NamedStream {
     }
 
     pub(crate) fn has_response(&self) -> bool {
-        self.machine.has_output()
+        self.machine.has_output(self.service.clock.monotonic())
     }
 
     /// Returns the next response. Hold the reservation until it is sent.
@@ -263,9 +261,9 @@ impl NamedStream {
             self.error.get_or_insert(error.into());
             return self.machine.abort(now);
         }
-        let had_output = self.machine.has_output();
+        let had_output = self.machine.has_output(now);
         self.send_requests(now);
-        if self.machine.has_ended() || (self.machine.has_output() && !had_output) {
+        if self.machine.has_ended() || (self.machine.has_output(now) && !had_output) {
             return;
         }
         let throttled_until = Some(self.throttled_until).filter(|until| *until > now);

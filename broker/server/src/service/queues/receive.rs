@@ -20,8 +20,8 @@ use crate::budget::Reservation;
 use crate::cluster::{NodeId, QueueView};
 use crate::error::BrokerError;
 use crate::queues::{Availability, Demand, Sequel, Worker};
-use crate::service::CallError;
 use crate::service::leader_watch::LeaderWatch;
+use crate::service::{CallError, millis};
 
 /// A waiting request looks up the leaders and its permissions again at this interval.
 const WAIT_STEP: Duration = Duration::from_secs(1);
@@ -181,7 +181,7 @@ impl QueueService {
     /// nothing, so a caller that disconnects meanwhile costs no delivery.
     async fn wait_until_ready(&self, queue: &QueueView, wait: Duration) -> bool {
         let nodes = self.queue_topic(queue).map(|it| self.live_leaders(&it)).unwrap_or_default();
-        let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+        let wait_ms = millis(wait);
         let mut calls = FuturesUnordered::new();
         for node in nodes {
             calls.push(self.call_node(node, call_for(queue, Request::AwaitReadyMs(wait_ms))));

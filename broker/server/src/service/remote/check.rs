@@ -10,6 +10,7 @@ use super::{RESPONSE_TIMEOUT, RemoteService, SCRUB_TIMEOUT};
 use crate::access::Principal;
 use crate::cluster::NodeId;
 use crate::error::BrokerError;
+use crate::service::millis;
 use crate::tiering::{CHECK_TIMEOUT, SAME_STORE_STEP};
 
 /// The limit on all steps. Clients wait for 20 seconds.
@@ -151,10 +152,6 @@ impl RemoteService {
             }
         }
     }
-}
-
-pub(super) fn millis(duration: Duration) -> u32 {
-    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
 /// Describes how `node` differs, given the probes that each node has found. Only a group that is

@@ -3,10 +3,10 @@
 use highwater_wire::internal::{CallRemoteRequest, RemoteCall};
 use highwater_wire::v1;
 
-use super::check::millis;
 use super::{HIDDEN_ERROR, RESPONSE_TIMEOUT, RemoteService, SCRUB_TIMEOUT};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
+use crate::service::millis;
 
 impl RemoteService {
     /// Returns the last scrubs of `topics`, or of all that `principal` may see if that is empty.

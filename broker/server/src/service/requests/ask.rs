@@ -16,16 +16,16 @@ use prost::Message;
 use v1::ask_all_response::Message as AskAllMessage;
 
 use super::RequestService;
-use super::responders::{Dispatch, PendingReply, ResponderSession, check_size, millis};
+use super::responders::{Dispatch, PendingReply, ResponderSession, check_size};
 use crate::access::{Principal, Resource, Right};
 use crate::backoff::Backoff;
 use crate::cluster::check_service_name;
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
-use crate::service::NodeId;
 use crate::service::error::{CallError, from_peer};
 use crate::service::quotas::buckets::Limit;
 use crate::service::quotas::throttle::PrepaidQuota;
+use crate::service::{NodeId, millis};
 
 /// The default and maximum timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use v1::serve_response::Message as ServeMessage;
 
 use crate::error::BrokerError;
+use crate::service::millis;
 
 /// Maximum size of a request or reply, including headers.
 const BYTES_MAX: usize = 1 << 20;
@@ -294,11 +295,6 @@ impl Drop for ResponderSession {
     fn drop(&mut self) {
         self.leave();
     }
-}
-
-/// Converts a duration to milliseconds, saturating at `u32::MAX`.
-pub(super) fn millis(time: Duration) -> u32 {
-    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
 /// Rejects an oversized request or reply.

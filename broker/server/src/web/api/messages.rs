@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::listing::page_size;
 use super::{duration_parameter, query, schema_decoder};
-use crate::service::check_settle_delay;
+use crate::service::{check_settle_delay, millis};
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -134,7 +134,7 @@ pub(super) async fn receive(
     let request = v1::QueueServiceReceiveRequest {
         queue: queue.clone(),
         count_max: u32::try_from(count_max).unwrap_or(u32::MAX),
-        wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+        wait_ms_max: millis(wait),
         worker: parameters.text("worker").unwrap_or_default().to_owned(),
         ..Default::default()
     };

@@ -140,3 +140,15 @@ fn a_suspended_lock_outlasts_its_stream_and_its_leader_and_costs_no_delivery() {
         assert_eq!(counts_of(&partition.take(2)), [2, 1]);
     }
 }
+
+#[test]
+fn a_stream_has_no_say_about_a_lock_that_has_moved_to_another() {
+    let mut partition = with_messages(1, |_| {});
+    let receipt = partition.acquire(&worker(1), 1)[0].receipt;
+    assert_eq!(partition.settle(&worker(2), Action::Extend, receipt), Outcome::Done);
+    for action in [Action::Extend, retry()] {
+        assert_eq!(partition.settle(&worker(1), action, receipt), Outcome::Stale);
+    }
+    partition.queue().disconnect(&worker(1), Disconnect::Lost);
+    assert_eq!(partition.settle(&worker(2), Action::Extend, receipt), Outcome::Done);
+}

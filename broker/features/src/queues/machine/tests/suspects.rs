@@ -186,6 +186,19 @@ fn suspects_wait_for_an_idle_worker_only_briefly_and_one_after_another() {
 }
 
 #[test]
+fn a_crash_does_not_prolong_the_wait_for_an_idle_worker() {
+    let mut partition = after_two_lost_workers(1);
+    partition.publish([""]);
+    let busy = Availability { is_idle: false, ..Availability::IDLE };
+    partition.queue().deliver(&worker(2), &[1], false);
+    partition.wait(SECOND / 2);
+    partition.queue().disconnect(&worker(2), Disconnect::Lost);
+    partition.commit_all();
+    partition.wait(SECOND / 2);
+    assert_eq!(partition.queue().next(&worker(3), busy, None, 10), Next::ReadSuspects(vec![0]));
+}
+
+#[test]
 fn a_shared_crash_exhausts_a_message_only_at_the_ceiling() {
     for (limit, expected) in [(1, 1), (3, 3 + SHARED_CRASHES_MAX)] {
         let mut partition = without_backoff(1, limit);

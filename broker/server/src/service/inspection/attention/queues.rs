@@ -67,15 +67,10 @@ impl InspectionService {
                 with_backlog.push(Arc::clone(queue));
             }
         }
-        let (waiting, blocked, stalls) = futures::join!(
+        let (waiting, stalled) = futures::join!(
             self.queue_service.count_waiting_letters(&with_letters),
-            self.blocked_queues(&with_backlog),
-            self.queue_service.explain_stalls(&with_backlog)
+            self.stalled_queues(&with_backlog)
         );
-        findings.extend(with_backlog.iter().zip(stalls).filter_map(|(queue, stall)| {
-            let finding = Finding::about(Kind::QueueStalled, Resource::Queue(&queue.name), &stall?);
-            Some(finding.command("queue describe"))
-        }));
         for (queue, waiting) in with_letters.iter().zip(waiting) {
             let finding = letter_finding(
                 Kind::QueueDeadLetters,
@@ -84,18 +79,22 @@ impl InspectionService {
             );
             findings.extend(finding.map(|it| it.command("queue dead-letters")));
         }
-        findings.extend(blocked);
+        findings.extend(stalled);
         findings
     }
 
-    /// Reports the queues that wait at a transaction which has been open for unusually long.
-    async fn blocked_queues(&self, queues: &[Arc<QueueView>]) -> Vec<Finding> {
+    /// Reports the queues that make no progress, or that wait at a transaction which has been open
+    /// for unusually long.
+    async fn stalled_queues(&self, queues: &[Arc<QueueView>]) -> Vec<Finding> {
         let view = self.node.shared_view();
-        let (mut names, mut ranges) = (Vec::new(), Vec::new());
-        for (queue, described) in
-            queues.iter().zip(self.queue_service.describe_counts(queues).await)
-        {
-            for it in described.partitions {
+        let report = |kind, name: &str, predicate: &str| {
+            Finding::about(kind, Resource::Queue(name), predicate).command("queue describe")
+        };
+        let (mut findings, mut names, mut ranges) = (Vec::new(), Vec::new(), Vec::new());
+        let described = self.queue_service.describe_backlogs(queues).await;
+        for (queue, backlog) in queues.iter().zip(described) {
+            findings.extend(backlog.stall.map(|it| report(Kind::QueueStalled, &queue.name, &it)));
+            for it in backlog.partitions {
                 if it.state() == State::BlockedByTransaction
                     && let Some(placement) = view.placement(&queue.topic, it.partition)
                 {
@@ -111,12 +110,9 @@ impl InspectionService {
         });
         let mut blocked: Vec<&String> = blocked.collect();
         blocked.dedup();
-        let findings = blocked.into_iter().map(|name| {
-            let predicate = "is blocked by an open transaction";
-            Finding::about(Kind::QueueBlocked, Resource::Queue(name), predicate)
-                .command("queue describe")
-        });
-        findings.collect()
+        let predicate = "is blocked by an open transaction";
+        findings.extend(blocked.into_iter().map(|it| report(Kind::QueueBlocked, it, predicate)));
+        findings
     }
 }
 

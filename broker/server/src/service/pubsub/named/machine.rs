@@ -25,7 +25,7 @@ use highwater_wire::internal::{LinkRequest, SubscriberState};
 use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1::{self, QueueReceipt, SettleAction};
 
-use self::deadlines::Deadlines;
+use self::deadlines::{Deadlines, Miss};
 use self::pulls::Pulls;
 use self::settlements::{Renewal, SETTLE_TIMEOUT, Settlements};
 use super::receipts::{self, Action, RecentReceipts, ValidSettlement};
@@ -178,12 +178,10 @@ impl Machine {
     }
 
     /// Returns how many events the client may hold.
-    fn slots(&self) -> usize {
-        match self.deadlines.is_unresponsive() {
-            // An event that may not be delivered twice would not survive being a probe.
-            true => usize::from(self.queue.max_deliveries > 1),
-            false => self.in_flight_max,
-        }
+    fn slots(&self, now: Duration) -> usize {
+        let is_held = |receipt| self.locks.contains_key(&receipt);
+        let room = self.deadlines.room(now, self.queue.max_deliveries, is_held);
+        self.in_flight_max.min(self.sent.saturating_add(room))
     }
 
     /// Whether `node` has reported that it leads partitions.
@@ -264,7 +262,7 @@ impl Machine {
             // The waiting pulls ask for probes.
             self.pulls.cancel_waiting(now);
         }
-        self.deadlines.on_request(now);
+        self.deadlines.on_request();
         if !settlements.is_empty() {
             self.settlements.on_client_request(now);
         }
@@ -282,6 +280,9 @@ impl Machine {
             } else {
                 if action.kind != SettleAction::Acknowledge {
                     self.returned.insert(receipt);
+                }
+                if action == Action::new(SettleAction::Release, 0) {
+                    self.deadlines.on_released(now);
                 }
                 self.unlock(receipt);
                 self.settlements.add(now, receipt, action, Some(text));
@@ -309,18 +310,21 @@ impl Machine {
 
     /// Gives up the events whose deadlines have passed.
     fn expire(&mut self, now: Duration) {
-        if self.deadlines.next().is_none_or(|next| now < next) {
+        if !self.deadlines.is_due(now) {
             return;
         }
         let is_overdue = |lock: &Lock| lock.deadline.is_some_and(|deadline| deadline <= now);
-        let judge = |lock: &Lock| match lock.is_sent {
-            true => self.deadlines.judge(now, lock.attempt, self.sent, self.queue.max_deliveries),
-            false => Action::new(SettleAction::Release, 0),
+        let (limit, was_alone) = (self.queue.max_deliveries, self.sent == 1);
+        let judge = |(&receipt, lock): (&QueueReceipt, &Lock)| {
+            let miss = Miss { receipt, attempt: lock.attempt, was_alone };
+            match lock.is_sent {
+                true => (receipt, self.deadlines.on_missed(now, limit, miss)),
+                false => (receipt, self.deadlines.on_unread(now, limit)),
+            }
         };
         let overdue = self.locks.iter().filter(|(_, lock)| is_overdue(lock));
-        let overdue: Vec<_> = overdue.map(|(receipt, lock)| (*receipt, judge(lock))).collect();
+        let overdue: Vec<_> = overdue.map(judge).collect();
         if !overdue.is_empty() {
-            self.deadlines.on_missed();
             self.pulls.cancel_waiting(now);
         }
         for (receipt, action) in overdue {
@@ -458,8 +462,8 @@ impl Machine {
         let may_defer = is_delivering && self.queue.may_defer_acks && !self.pulls.is_isolating();
         self.settlements.send(now, may_defer);
         // An event that has a slot and still waits means that the client is not reading.
-        if is_delivering && may_pull && !self.has_deliveries() {
-            self.pulls.pull(now, self.slots(), self.locks.len());
+        if is_delivering && may_pull && !self.has_deliveries(now) {
+            self.pulls.pull(now, self.slots(now), self.locks.len());
         }
         if let Phase::Flushing { until, .. } = self.phase
             && (now >= until || (self.settlements.is_empty() && now >= self.pulls.answered_at()))
@@ -481,7 +485,7 @@ impl Machine {
     }
 
     fn release_surplus(&mut self, now: Duration) {
-        let surplus = self.locks.len().saturating_sub(self.slots().max(self.sent));
+        let surplus = self.locks.len().saturating_sub(self.slots(now).max(self.sent));
         if surplus == 0 {
             self.release_surplus_at = None;
         } else if now >= *self.release_surplus_at.get_or_insert(now + SURPLUS_WAIT_MAX) {
@@ -510,29 +514,29 @@ impl Machine {
             Phase::Flushing { until, .. } => (Some(until), Some(self.pulls.answered_at())),
         };
         let renewal = (!self.locks.is_empty()).then_some(self.renew_at);
-        let own = [phase, answered, renewal, self.release_surplus_at, self.deadlines.next()];
-        let own = own.into_iter().flatten();
+        let own = [phase, answered, renewal, self.release_surplus_at];
+        let own = own.into_iter().flatten().chain(self.deadlines.timers());
         let all = own.chain(self.pulls.deadlines()).chain(self.settlements.deadlines());
         all.filter(|deadline| *deadline > now).min()
     }
 
-    fn has_deliveries(&self) -> bool {
-        !self.arrivals.is_empty() && self.sent < self.slots()
+    fn has_deliveries(&self, now: Duration) -> bool {
+        !self.arrivals.is_empty() && self.sent < self.slots(now)
     }
 
-    pub(super) fn has_output(&self) -> bool {
-        self.has_deliveries() || self.settlements.reports.count() > 0
+    pub(super) fn has_output(&self, now: Duration) -> bool {
+        self.has_deliveries(now) || self.settlements.reports.count() > 0
     }
 
     /// Returns the next response. From now on, the client holds its events.
     pub(super) fn take_output(&mut self, now: Duration) -> Option<Output> {
-        if !self.has_output() {
+        if !self.has_output(now) {
             return None;
         }
         let take = |receipts: &mut VecDeque<String>| -> Vec<String> {
             receipts.drain(..receipts.len().min(RESPONSE_RECEIPTS_MAX)).collect()
         };
-        let slots = self.slots();
+        let slots = self.slots(now);
         let reports = &mut self.settlements.reports;
         let (settled, lost) = (take(&mut reports.settled), take(&mut reports.lost));
         let has_reports = !(settled.is_empty() && lost.is_empty());
@@ -549,10 +553,10 @@ impl Machine {
             if bytes > RESPONSE_EVENT_BYTES_MAX && (has_reports || !output.messages.is_empty()) {
                 break;
             }
-            let lock = message.receipt.and_then(|receipt| self.locks.get_mut(&receipt));
-            let lock = lock.expect("an event that has arrived has a lock");
+            let receipt = message.receipt.unwrap_or_default();
+            let lock = self.locks.get_mut(&receipt).expect("an event that has arrived has a lock");
             (lock.is_sent, lock.deadline) = (true, self.deadlines.start(now, None));
-            self.deadlines.on_sent();
+            self.deadlines.on_sent(receipt);
             self.sent += 1;
             output.messages.extend(arrival.messages.pop_front());
         }

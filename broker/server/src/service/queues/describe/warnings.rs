@@ -14,15 +14,8 @@ use crate::service::queues::QueueService;
 const NOTICES_MAX: usize = 20;
 
 impl QueueService {
-    /// Returns the state and the counts of each queue's partitions, without checking permissions.
-    pub(in crate::service) async fn describe_counts(
-        &self,
-        queues: &[Arc<QueueView>],
-    ) -> Vec<v1::QueueServiceGetResponse> {
-        self.describe_queues(queues, Detail::Counts).await
-    }
-
-    /// Like [`Self::describe_counts`], and also reports which messages are finished.
+    /// Returns the state and the counts of each queue's partitions, and which messages are finished,
+    /// without checking permissions.
     pub(in crate::service) async fn describe_progress(
         &self,
         queues: &[Arc<QueueView>],

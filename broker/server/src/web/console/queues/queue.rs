@@ -65,8 +65,7 @@ pub(super) async fn show(
     let content = html! {
         (outcome)
         div id="queue" data-refresh {
-            (state)
-            @if let Some(stall) = stall { p.notice.bad { "This queue " (stall) "." } }
+            @if let Some(stall) = stall { p.notice.bad { "This queue " (stall) "." } } @else { (state) }
             (transactions)
             (failures(&name, &counts, &outcomes, frame::may_change(&web, &caller, &queue)))
             dl.facts {

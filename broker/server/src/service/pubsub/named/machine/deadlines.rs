@@ -1,17 +1,28 @@
 //! The deadline for acknowledgements, which detects a frozen client behind any proxy.
 //!
+//! A missed deadline is evidence against an event only if the client held nothing else. Otherwise
+//! the event may have waited behind another one, and the miss counts like a crash.
+//!
 //! A client that has missed one is *unresponsive* until its next request. It then only gets
-//! *probes*: single events that no other worker takes.
+//! *probes*: single events that no other worker takes. It may be frozen, or alive with only events
+//! that hang its handler. The two look the same, so probes become dead letters ever more rarely, but
+//! never cease to.
 
 use std::time::Duration;
 
 use highwater_wire::internal::SubscriberState;
-use highwater_wire::v1::SettleAction;
+use highwater_wire::v1::{QueueReceipt, SettleAction};
 
 use crate::service::pubsub::named::receipts::Action;
 
 /// The shortest interval between two passes over the locks.
 const RESOLUTION: Duration = Duration::from_millis(20);
+/// At first, probes are spared for this many deadlines for each retry that their queue allows.
+const SPARED_DEADLINES_PER_RETRY: u32 = 20;
+/// Once a probe is exhausted, the next is spared for this multiple of the client's silence.
+const SPARING_FACTOR: u32 = 3;
+/// For how long a client that seems to be leaving gets no events.
+const LEAVING_PAUSE: Duration = Duration::from_millis(750);
 const REASON: &str = "the acknowledgement deadline passed";
 
 /// The deadlines of one stream.
@@ -21,9 +32,28 @@ pub(super) struct Deadlines {
     default: Option<Duration>,
     /// No deadline passes before this time.
     next: Option<Duration>,
-    last_request_at: Duration,
-    /// While the client is unresponsive: the number of probes that it was sent.
-    probes: Option<u32>,
+    paused_until: Duration,
+    probing: Option<Probing>,
+}
+
+/// The state of a client that is unresponsive.
+#[derive(Clone, Copy, Debug)]
+struct Probing {
+    since: Duration,
+    /// The partition and the offset of the only event that the client held then.
+    cause: Option<(u32, i64)>,
+    latest_probe: Option<QueueReceipt>,
+    /// Before this time, no probe but the cause is exhausted.
+    spared_until: Duration,
+}
+
+/// An event whose deadline has passed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Miss {
+    pub(super) receipt: QueueReceipt,
+    pub(super) attempt: u32,
+    /// Whether the client held nothing else.
+    pub(super) was_alone: bool,
 }
 
 impl Deadlines {
@@ -36,11 +66,34 @@ impl Deadlines {
     }
 
     pub(super) fn is_unresponsive(&self) -> bool {
-        self.probes.is_some()
+        self.probing.is_some()
     }
 
-    pub(super) fn next(&self) -> Option<Duration> {
-        self.next
+    pub(super) fn is_due(&self, now: Duration) -> bool {
+        self.next.is_some_and(|next| now >= next)
+    }
+
+    /// Returns the times at which a deadline passes, or [`Self::room`] changes. Some may have passed.
+    pub(super) fn timers(&self) -> impl Iterator<Item = Duration> {
+        let spared_until = self.probing.map(|probing| probing.spared_until);
+        self.next.into_iter().chain(spared_until).chain([self.paused_until])
+    }
+
+    /// Returns how many further events the client may get, if it has the slots. `limit` is the
+    /// queue's `max_deliveries`.
+    pub(super) fn room(
+        &self,
+        now: Duration,
+        limit: u32,
+        is_held: impl Fn(QueueReceipt) -> bool,
+    ) -> usize {
+        match self.probing {
+            _ if now < self.paused_until => 0,
+            None => usize::MAX,
+            // An event that may not be delivered twice can be spared only by not sending it.
+            Some(probing) if limit == 1 && now < probing.spared_until => 0,
+            Some(probing) => usize::from(!probing.latest_probe.is_some_and(is_held)),
+        }
     }
 
     /// Starts a deadline of `duration`, or the default one, and returns when it passes.
@@ -55,39 +108,66 @@ impl Deadlines {
         self.next = next.map(|next| next.max(now + RESOLUTION));
     }
 
-    pub(super) fn on_request(&mut self, now: Duration) {
-        (self.last_request_at, self.probes) = (now, None);
+    pub(super) fn on_request(&mut self) {
+        self.probing = None;
     }
 
-    pub(super) fn on_sent(&mut self) {
-        self.probes = self.probes.map(|probes| probes.saturating_add(1));
+    /// Records that the client has handed an event back, as it does before it closes the stream. An
+    /// event that was sent in between would count a failure.
+    pub(super) fn on_released(&mut self, now: Duration) {
+        if self.has_default() {
+            self.paused_until = now + LEAVING_PAUSE;
+        }
     }
 
-    pub(super) fn on_missed(&mut self) {
-        self.probes.get_or_insert(0);
+    pub(super) fn on_sent(&mut self, receipt: QueueReceipt) {
+        if let Some(probing) = &mut self.probing {
+            probing.latest_probe = Some(receipt);
+        }
     }
 
-    /// Returns what happens to an event whose deadline has passed in its `attempt`, while the client
-    /// holds `held` events. Call it before [`Self::on_missed`].
-    pub(super) fn judge(&self, now: Duration, attempt: u32, held: usize, limit: u32) -> Action {
-        let retry = |subscriber| Action {
+    /// Records that the client is unresponsive, and returns its state.
+    fn probing(&mut self, now: Duration, limit: u32) -> &mut Probing {
+        let deadlines = SPARED_DEADLINES_PER_RETRY.saturating_mul(limit.saturating_sub(1));
+        let spared_until = now + self.default.unwrap_or_default() * deadlines;
+        self.probing.get_or_insert(Probing {
+            since: now,
+            cause: None,
+            latest_probe: None,
+            spared_until,
+        })
+    }
+
+    /// Decides about an event that the client has not even read by its deadline.
+    pub(super) fn on_unread(&mut self, now: Duration, limit: u32) -> Action {
+        self.probing(now, limit);
+        Action::new(SettleAction::Release, 0)
+    }
+
+    /// Decides about an event that the client has not settled by its deadline.
+    pub(super) fn on_missed(&mut self, now: Duration, limit: u32, miss: Miss) -> Action {
+        let retry = |delay_ms, subscriber| Action {
             kind: SettleAction::Retry,
             reason: REASON.to_owned(),
-            delay_ms: Some(0),
+            delay_ms,
             subscriber,
         };
-        let is_silent = now >= self.last_request_at + self.default.unwrap_or_default() / 2;
-        match self.probes {
-            // There were enough probes to exhaust one event. A frozen client gets no further.
-            Some(probes) if probes >= limit && attempt >= limit => {
-                Action::new(SettleAction::Release, 0)
-            }
-            Some(1..) => retry(SubscriberState::Unspecified),
-            // Any of its events may have frozen the client, as in a crash.
-            probes if is_silent && (held > 1 || probes.is_some()) => {
-                retry(SubscriberState::Unresponsive)
-            }
-            _ => retry(SubscriberState::Unspecified),
+        let event = Some((miss.receipt.partition, miss.receipt.offset));
+        let is_cause = miss.was_alone && !self.is_unresponsive();
+        let probing = self.probing(now, limit);
+        if is_cause || probing.cause == event {
+            probing.cause = event;
+            return retry(None, SubscriberState::Unspecified);
         }
+        if probing.latest_probe != Some(miss.receipt) {
+            return retry(Some(0), SubscriberState::Unresponsive);
+        }
+        if miss.attempt >= limit {
+            if now < probing.spared_until {
+                return Action::new(SettleAction::Release, 0);
+            }
+            probing.spared_until = now + (now - probing.since) * SPARING_FACTOR;
+        }
+        retry(Some(0), SubscriberState::Unspecified)
     }
 }

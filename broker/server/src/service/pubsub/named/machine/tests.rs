@@ -158,7 +158,7 @@ impl World {
                         event.lock = Some((receipt.delivery_id, self.now + LOCK))
                     }
                     SettleAction::Acknowledge => event.is_finished = true,
-                    SettleAction::Retry if settlement.delay_ms.is_some() => event.failures += 1,
+                    SettleAction::Retry if !settlement.reason.is_empty() => event.failures += 1,
                     _ => {}
                 }
             }
@@ -485,7 +485,7 @@ fn large_events_are_spread_over_responses() {
 }
 
 #[test]
-fn frozen_client_gets_single_events_and_exhausts_at_most_one() {
+fn frozen_client_gets_single_events_and_exhausts_ever_fewer() {
     let deadline = Duration::from_secs(1);
     let mut world = World::with_deadline(0, 10, Some(deadline));
     world.publish(0, 10);
@@ -496,11 +496,53 @@ fn frozen_client_gets_single_events_and_exhausts_at_most_one() {
         world.run(deadline);
         assert!(world.held.len() <= 1);
     }
-    // The model's leaders deliver the first event again and again.
-    assert_eq!(world.failures(), 12);
+    // The model's leaders deliver the first event again and again. From the second probe on, that is
+    // its last attempt, which fails after 40 s and 160 s.
+    assert_eq!(world.failures(), 11);
+    for failures in [12, 13] {
+        world.run(100 * deadline);
+        assert_eq!(world.failures(), failures);
+    }
     world.machine.settle(world.now, Vec::new());
     world.run(10 * STEP);
     assert_eq!(world.held.len(), 10);
+}
+
+#[test]
+fn frozen_client_gets_ever_fewer_events_that_have_one_delivery() {
+    let deadline = Duration::from_secs(1);
+    let mut world = World::with_deadline(0, 2, Some(deadline));
+    world.machine.queue.max_deliveries = 1;
+    world.publish(0, 10);
+    // Deadlines pass after about 1 s, 2 s, 6 s and 23 s.
+    for (seconds, lost) in [(4, 3), (10, 4), (50, 5)] {
+        world.run(seconds * deadline);
+        assert_eq!((world.lost.len(), world.failures()), (lost, lost.try_into().unwrap()));
+    }
+}
+
+#[test]
+fn a_client_with_a_deadline_gets_no_event_between_postponing_and_closing() {
+    let mut world = World::with_deadline(0, 10, Some(Duration::from_secs(1)));
+    world.publish(0, 20);
+    world.run_until("the events arrive", |world| world.held.len() == 10);
+    world.settle(10, SettleAction::Release);
+    world.run(Duration::from_millis(500));
+    assert!(world.held.is_empty());
+    world.run(Duration::from_millis(500));
+    assert_eq!((world.held.len(), world.failures()), (10, 0));
+}
+
+#[test]
+fn an_extended_event_does_not_take_the_place_of_a_probe() {
+    let deadline = Duration::from_secs(1);
+    let mut world = World::with_deadline(0, 10, Some(deadline));
+    world.publish(0, 2);
+    world.run_until("the events arrive", |world| world.held.len() == 2);
+    let (_, long) = receipts::decode(world.held.first().unwrap()).unwrap();
+    assert!(world.machine.extend(world.now, long, Some(100 * deadline)));
+    world.run(deadline + 10 * STEP);
+    assert_eq!((world.lost.len(), world.held.len()), (1, 2));
 }
 
 #[test]

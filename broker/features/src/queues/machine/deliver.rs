@@ -248,10 +248,12 @@ impl Queue {
             return Vec::new();
         }
         self.deliveries += 1;
-        // Probing a worker that may be frozen is not progress.
-        match self.unclaimed_since.take() {
-            Some(_) => self.is_probing = true,
-            None => self.record_progress(),
+        // Probing a worker that may be frozen is not progress, and its crash proves nothing.
+        let is_probe = self.unclaimed_since.take().is_some();
+        let is_alone = is_alone && !is_probe;
+        match is_probe {
+            true => self.is_probing = true,
+            false => self.record_progress(),
         }
         let (reliance, durability) = match is_stored {
             true => (duration, Durability::Stored),

@@ -240,3 +240,17 @@ fn a_worker_of_last_resort_gets_only_what_no_other_requests() {
     partition.wait(SECOND / 10);
     assert_eq!(partition.queue().next(&worker(1), last_resort, None, 1), Next::Read(vec![2]));
 }
+
+#[test]
+fn the_crash_of_a_worker_of_last_resort_exhausts_nothing() {
+    let mut partition = without_backoff(1, 3);
+    assert_eq!([1, 2].map(|id| crash_busy_worker(&mut partition, id)), [1, 2].map(Some));
+    let last_resort = Availability { is_last_resort: true, ..Availability::IDLE };
+    assert_eq!(partition.queue().next(&worker(3), last_resort, None, 1), Next::Nothing);
+    partition.wait(SECOND);
+    assert_eq!(partition.queue().next(&worker(3), last_resort, None, 1), Next::ReadAlone(0));
+    partition.queue().deliver(&worker(3), &[0], true);
+    partition.queue().disconnect(&worker(3), Disconnect::Lost);
+    partition.commit_all();
+    assert_eq!(partition.handle(&Action::Acknowledge), [0]);
+}

@@ -46,6 +46,8 @@ const RESPONSE_EVENT_BYTES_MAX: usize = 3 << 20;
 const RESPONSE_RECEIPTS_MAX: usize = 5_000;
 /// What a delivery adds to its record's size at most.
 const DELIVERY_OVERHEAD_BYTES: usize = 128;
+/// A client that closes its stream this soon after a postponement is leaving cleanly.
+const LEAVING_MAX: Duration = Duration::from_secs(1);
 /// How long the client of a stopping node may still settle its events.
 const STOP_GRACE: Duration = Duration::from_millis(500);
 /// How long a stream that the node ends, or that broke, waits for its last settlements.
@@ -86,11 +88,20 @@ enum Phase {
 
 #[derive(Debug)]
 struct Lock {
-    is_sent: bool,
+    /// When the client got the event. Zero for one of an earlier stream.
+    sent_at: Option<Duration>,
     /// 0 for an event of an earlier stream.
     attempt: u32,
     confirmed_at: Duration,
     deadline: Option<Duration>,
+}
+
+/// The client's latest postponement.
+#[derive(Clone, Copy, Debug)]
+struct Postponed {
+    at: Duration,
+    /// When the newest of the events that it has postponed was sent.
+    seen_until: Option<Duration>,
 }
 
 /// The events of one pull that the client has not got yet. Never empty.
@@ -146,6 +157,7 @@ pub(super) struct Machine {
     release_surplus_at: Option<Duration>,
     /// The latest receipts that the client has retried, rejected or postponed.
     returned: RecentReceipts,
+    postponed: Option<Postponed>,
     renewal_interval: Duration,
     renew_at: Duration,
     deadlines: Deadlines,
@@ -169,6 +181,7 @@ impl Machine {
             arrivals: VecDeque::new(),
             release_surplus_at: None,
             returned: RecentReceipts::default(),
+            postponed: None,
             renewal_interval: RENEWAL_INTERVAL_MAX,
             renew_at: Duration::ZERO,
             deadlines: Deadlines::new(ack_deadline),
@@ -223,7 +236,7 @@ impl Machine {
         messages.retain(|message| match message.receipt.map(|it| self.locks.entry(it)) {
             Some(Entry::Vacant(entry)) => {
                 let attempt = message.delivery_count;
-                entry.insert(Lock { is_sent: false, attempt, confirmed_at: now, deadline });
+                entry.insert(Lock { sent_at: None, attempt, confirmed_at: now, deadline });
                 true
             }
             _ => false,
@@ -281,8 +294,10 @@ impl Machine {
                 if action.kind != SettleAction::Acknowledge {
                     self.returned.insert(receipt);
                 }
-                if action == Action::new(SettleAction::Release, 0) {
-                    self.deadlines.on_released(now);
+                if action.kind == SettleAction::Release {
+                    let sent_at = self.locks.get(&receipt).and_then(|lock| lock.sent_at);
+                    let seen_until = sent_at.max(self.postponed.and_then(|it| it.seen_until));
+                    self.postponed = Some(Postponed { at: now, seen_until });
                 }
                 self.unlock(receipt);
                 self.settlements.add(now, receipt, action, Some(text));
@@ -299,7 +314,12 @@ impl Machine {
         match self.locks.entry(receipt) {
             Entry::Occupied(mut lock) => lock.get_mut().deadline = deadline,
             Entry::Vacant(entry) if has_room => {
-                entry.insert(Lock { is_sent: true, attempt: 0, confirmed_at: now, deadline });
+                entry.insert(Lock {
+                    sent_at: Some(Duration::ZERO),
+                    attempt: 0,
+                    confirmed_at: now,
+                    deadline,
+                });
                 self.sent += 1;
                 self.renew_at = now;
             }
@@ -317,7 +337,7 @@ impl Machine {
         let (limit, was_alone) = (self.queue.max_deliveries, self.sent == 1);
         let judge = |(&receipt, lock): (&QueueReceipt, &Lock)| {
             let miss = Miss { receipt, attempt: lock.attempt, was_alone };
-            match lock.is_sent {
+            match lock.sent_at.is_some() {
                 true => (receipt, self.deadlines.on_missed(now, limit, miss)),
                 false => (receipt, self.deadlines.on_unread(now, limit)),
             }
@@ -337,7 +357,7 @@ impl Machine {
 
     /// Stops renewing a lock. Returns whether the client had its event.
     fn unlock(&mut self, receipt: QueueReceipt) -> bool {
-        let was_sent = self.locks.remove(&receipt).is_some_and(|lock| lock.is_sent);
+        let was_sent = self.locks.remove(&receipt).is_some_and(|lock| lock.sent_at.is_some());
         self.sent -= usize::from(was_sent);
         was_sent
     }
@@ -377,9 +397,24 @@ impl Machine {
         self.drop_unlocked_arrivals();
     }
 
+    /// Releases the events that crossed the last requests of a client which is leaving cleanly. If
+    /// it has crashed instead, its next stream gets them before it can postpone anything.
+    fn release_unseen(&mut self, now: Duration) {
+        let Some(postponed) = self.postponed.filter(|it| now <= it.at + LEAVING_MAX) else {
+            return;
+        };
+        let unseen = self.locks.iter().filter(|(_, lock)| lock.sent_at > postponed.seen_until);
+        for receipt in unseen.map(|(receipt, _)| *receipt).collect::<Vec<_>>() {
+            self.release(now, receipt);
+        }
+    }
+
     /// Begins to end the stream. A later call can only shorten the time that this takes.
     pub(super) fn end(&mut self, now: Duration, ending: Ending) {
         self.release_unsent(now, usize::MAX);
+        if ending == Ending::Closed {
+            self.release_unseen(now);
+        }
         self.pulls.cancel_waiting(now);
         let until = now
             + match ending {
@@ -555,7 +590,7 @@ impl Machine {
             }
             let receipt = message.receipt.unwrap_or_default();
             let lock = self.locks.get_mut(&receipt).expect("an event that has arrived has a lock");
-            (lock.is_sent, lock.deadline) = (true, self.deadlines.start(now, None));
+            (lock.sent_at, lock.deadline) = (Some(now), self.deadlines.start(now, None));
             self.deadlines.on_sent(receipt);
             self.sent += 1;
             output.messages.extend(arrival.messages.pop_front());
@@ -569,9 +604,9 @@ impl Machine {
 
     #[cfg(test)]
     fn check_invariants(&self) {
-        let is_own = |lock: &&Lock| lock.is_sent && lock.attempt > 0;
+        let is_own = |lock: &&Lock| lock.sent_at.is_some() && lock.attempt > 0;
         assert!(self.locks.values().filter(is_own).count() <= self.in_flight_max);
-        assert_eq!(self.sent, self.locks.values().filter(|lock| lock.is_sent).count());
+        assert_eq!(self.sent, self.locks.values().filter(|lock| lock.sent_at.is_some()).count());
         assert_eq!(self.sent + self.unsent(), self.locks.len());
         assert!(self.arrivals.iter().all(|arrival| !arrival.messages.is_empty()));
         match self.phase {

@@ -21,8 +21,6 @@ const RESOLUTION: Duration = Duration::from_millis(20);
 const SPARED_DEADLINES_PER_RETRY: u32 = 20;
 /// Once a probe is exhausted, the next is spared for this multiple of the client's silence.
 const SPARING_FACTOR: u32 = 3;
-/// For how long a client that seems to be leaving gets no events.
-const LEAVING_PAUSE: Duration = Duration::from_millis(750);
 const REASON: &str = "the acknowledgement deadline passed";
 
 /// The deadlines of one stream.
@@ -32,7 +30,6 @@ pub(super) struct Deadlines {
     default: Option<Duration>,
     /// No deadline passes before this time.
     next: Option<Duration>,
-    paused_until: Duration,
     probing: Option<Probing>,
 }
 
@@ -76,7 +73,7 @@ impl Deadlines {
     /// Returns the times at which a deadline passes, or [`Self::room`] changes. Some may have passed.
     pub(super) fn timers(&self) -> impl Iterator<Item = Duration> {
         let spared_until = self.probing.map(|probing| probing.spared_until);
-        self.next.into_iter().chain(spared_until).chain([self.paused_until])
+        self.next.into_iter().chain(spared_until)
     }
 
     /// Returns how many further events the client may get, if it has the slots. `limit` is the
@@ -88,7 +85,6 @@ impl Deadlines {
         is_held: impl Fn(QueueReceipt) -> bool,
     ) -> usize {
         match self.probing {
-            _ if now < self.paused_until => 0,
             None => usize::MAX,
             // An event that may not be delivered twice can be spared only by not sending it.
             Some(probing) if limit == 1 && now < probing.spared_until => 0,
@@ -110,14 +106,6 @@ impl Deadlines {
 
     pub(super) fn on_request(&mut self) {
         self.probing = None;
-    }
-
-    /// Records that the client has handed an event back, as it does before it closes the stream. An
-    /// event that was sent in between would count a failure.
-    pub(super) fn on_released(&mut self, now: Duration) {
-        if self.has_default() {
-            self.paused_until = now + LEAVING_PAUSE;
-        }
     }
 
     pub(super) fn on_sent(&mut self, receipt: QueueReceipt) {

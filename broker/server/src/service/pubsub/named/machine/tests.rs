@@ -522,15 +522,17 @@ fn frozen_client_gets_ever_fewer_events_that_have_one_delivery() {
 }
 
 #[test]
-fn a_client_with_a_deadline_gets_no_event_between_postponing_and_closing() {
-    let mut world = World::with_deadline(0, 10, Some(Duration::from_secs(1)));
-    world.publish(0, 20);
-    world.run_until("the events arrive", |world| world.held.len() == 10);
-    world.settle(10, SettleAction::Release);
-    world.run(Duration::from_millis(500));
-    assert!(world.held.is_empty());
-    world.run(Duration::from_millis(500));
-    assert_eq!((world.held.len(), world.failures()), (10, 0));
+fn closing_counts_no_failure_for_events_that_crossed_the_postponements() {
+    for (postponed, is_clean) in [(10, true), (9, false)] {
+        let mut world = World::with_deadline(0, 10, Some(Duration::from_secs(1)));
+        world.publish(0, 20);
+        world.run_until("the events arrive", |world| world.held.len() == 10);
+        world.settle(postponed, SettleAction::Release);
+        world.run_until("further events arrive", |world| world.held.len() == 10);
+        world.machine.end(world.now, Ending::Closed);
+        world.run_until("the stream ends", |world| world.machine.has_ended());
+        assert_eq!((world.machine.has_ended_cleanly(), world.locked()), (is_clean, 10 - postponed));
+    }
 }
 
 #[test]

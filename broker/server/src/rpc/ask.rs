@@ -95,8 +95,8 @@ fn start(
     tasks.spawn(async move {
         let _guard = guard;
         let fail = |error: BrokerError| StreamEnd::Failed(context.status(&CallError::Local(error)));
-        let end_reason = match register(&context, &caller, &mut inbound).await {
-            Err(end_reason) => end_reason,
+        match register(&context, &caller, &mut inbound).await {
+            Err(end_reason) => report(end_reason, &outbound).await,
             Ok((mut session, registered)) => {
                 let mut stopping = context.service.cluster().watch_stopping();
                 let end_reason = tokio::select! {
@@ -116,16 +116,20 @@ fn start(
                 };
                 // Stop routing requests to the instance before notifying the other nodes.
                 drop(session);
-                context.service.requests().deregister_responder(&registered).await;
-                end_reason
+                // A node that is cut off cannot deregister, and the instance need not wait for that.
+                let deregistered = context.service.requests().deregister_responder(&registered);
+                tokio::join!(deregistered, report(end_reason, &outbound));
             }
-        };
-        if let StreamEnd::Failed(status) = end_reason {
-            // This fails only if the instance has disconnected.
-            _ = outbound.send(Err(status)).await;
         }
     });
     Box::pin(ReceiverStream::new(responses))
+}
+
+async fn report(end_reason: StreamEnd, outbound: &Outbound) {
+    if let StreamEnd::Failed(status) = end_reason {
+        // This fails only if the instance has disconnected.
+        _ = outbound.send(Err(status)).await;
+    }
 }
 
 async fn register(

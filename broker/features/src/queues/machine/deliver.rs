@@ -114,6 +114,16 @@ impl Queue {
         if let Some(offset) = self.next_unscanned() {
             return Next::Scan(offset);
         }
+        // A worker of last resort may only hang on the messages that have failed. One that has not
+        // lets it show that it is alive.
+        if availability.is_last_resort
+            && from.is_none()
+            && let Some(last_failed) = self.state.failed().keys().next_back().copied()
+            && let next = self.next(worker, availability, Some(last_failed + 1), wanted)
+            && next != Next::Nothing
+        {
+            return next;
+        }
         let suspect = self.due_suspect().filter(|_| from.is_none());
         if let Some(next) =
             suspect.and_then(|it| self.next_for_suspect(it, worker, availability, wanted))

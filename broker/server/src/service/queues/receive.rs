@@ -20,7 +20,7 @@ use crate::budget::Reservation;
 use crate::cluster::{NodeId, QueueView};
 use crate::error::BrokerError;
 use crate::queues::{Availability, Demand, Sequel, Worker};
-use crate::service::leader_watch::LeaderWatch;
+use crate::service::leader_watch::{CHECK_INTERVAL, LeaderWatch};
 use crate::service::{CallError, millis};
 
 /// A waiting request looks up the leaders and its permissions again at this interval.
@@ -42,7 +42,35 @@ impl QueueService {
         request: v1::QueueServiceReceiveRequest,
         is_busy: bool,
     ) -> Result<(Received, Reservation), CallError> {
-        let mut queue = self.queue_to_consume(principal, &request.queue, request.queue_id).await?;
+        let queue = self.queue_to_consume(principal, &request.queue, request.queue_id).await?;
+        tokio::select! {
+            biased;
+            received = self.wait_for_messages(principal, Arc::clone(&queue), request, is_busy) => {
+                received
+            }
+            // A call to a leader that has become unreachable may take much longer to fail.
+            error = self.wait_until_leaderless(&queue) => Err(error.into()),
+        }
+    }
+
+    async fn wait_until_leaderless(&self, queue: &QueueView) -> BrokerError {
+        let mut leaders = LeaderWatch::default();
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let (topic, now) = (self.queue_topic(queue), self.clock.monotonic());
+            if let Err(error) = topic.and_then(|topic| leaders.check(&self.node, &topic, now)) {
+                return error;
+            }
+        }
+    }
+
+    async fn wait_for_messages(
+        &self,
+        principal: &Principal,
+        mut queue: Arc<QueueView>,
+        request: v1::QueueServiceReceiveRequest,
+        is_busy: bool,
+    ) -> Result<(Received, Reservation), CallError> {
         let count_max = count_or(request.count_max, 1, RECEIPTS_MAX)? as u64;
         let give_up_at = self.clock.monotonic() + parse_wait(request.wait_ms_max)?;
         let worker = Worker::request(worker_name(principal, &request.worker)).name;
@@ -50,7 +78,6 @@ impl QueueService {
         let wanted_bytes = bytes_max(request.bytes_max);
         let stopping = self.cluster.watch_stopping();
         let mut seemed_ready = false;
-        let mut leaders = LeaderWatch::default();
         loop {
             let prepaid = self.quotas.prepay_read(principal, wanted_bytes).await?;
             self.reauthorize_worker(principal, &queue)?;
@@ -80,7 +107,6 @@ impl QueueService {
             }
             seemed_ready = self.wait_until_ready(&queue, left.min(WAIT_STEP)).await;
             queue = self.queue(&queue.name, queue.id)?;
-            leaders.check(&self.node, &*self.queue_topic(&queue)?, self.clock.monotonic())?;
         }
     }
 

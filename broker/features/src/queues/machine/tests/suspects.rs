@@ -254,3 +254,13 @@ fn the_crash_of_a_worker_of_last_resort_exhausts_nothing() {
     partition.commit_all();
     assert_eq!(partition.handle(&Action::Acknowledge), [0]);
 }
+
+#[test]
+fn a_worker_of_last_resort_gets_a_message_that_has_not_failed_first() {
+    let mut partition = after_two_lost_workers(2);
+    partition.publish([""]);
+    let last_resort = Availability { is_last_resort: true, ..Availability::IDLE };
+    assert_eq!(partition.queue().next(&worker(1), last_resort, None, 1), Next::Nothing);
+    partition.wait(SECOND);
+    assert_eq!(partition.queue().next(&worker(1), last_resort, None, 1), Next::Read(vec![2]));
+}

@@ -258,13 +258,10 @@ impl Queue {
             return Vec::new();
         }
         self.deliveries += 1;
-        // Probing a worker that may be frozen is not progress, and its crash proves nothing.
         let is_probe = self.unclaimed_since.take().is_some();
+        // The crash of a worker that was already unresponsive proves nothing.
         let is_alone = is_alone && !is_probe;
-        match is_probe {
-            true => self.is_probing = true,
-            false => self.record_progress(),
-        }
+        self.observe_delivery(offsets, is_probe);
         let (reliance, durability) = match is_stored {
             true => (duration, Durability::Stored),
             false => (duration.min(LOCK_RELIANCE), Durability::Memory),

@@ -1,4 +1,7 @@
 //! Measures for how long a queue has waited in vain, whatever the cause.
+//!
+//! Progress is a worker's verdict on a message, or the delivery of a new one. Handing the same
+//! messages out again and again is not.
 
 use std::time::Duration;
 
@@ -11,7 +14,7 @@ pub struct Stall {
     pub waiting: Duration,
     /// The time since any of them made progress.
     pub idle: Duration,
-    /// Whether messages have since gone to a subscriber that misses its deadlines.
+    /// Whether the latest delivery went to a subscriber that misses its deadlines.
     pub is_probing: bool,
 }
 
@@ -37,6 +40,15 @@ impl Stall {
 impl Queue {
     pub(super) fn record_progress(&mut self) {
         (self.progress_at, self.is_probing) = (Some(self.now()), false);
+    }
+
+    /// Notes a delivery of ascending offsets. A probe goes to a worker that may be frozen.
+    pub(super) fn observe_delivery(&mut self, offsets: &[u64], is_probe: bool) {
+        let newest = offsets.last().copied();
+        if newest > self.newest_delivered && !is_probe {
+            self.record_progress();
+        }
+        (self.newest_delivered, self.is_probing) = (self.newest_delivered.max(newest), is_probe);
     }
 
     /// Notes whether messages wait for anything but a backoff or an operator.

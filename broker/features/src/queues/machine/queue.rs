@@ -131,9 +131,11 @@ pub(in crate::queues) struct Queue {
     pub(super) requested_at: Option<Duration>,
     /// Since when only workers of last resort have requested messages.
     pub(super) unclaimed_since: Option<Duration>,
-    /// The time of the last delivery or acknowledgement.
+    /// The highest offset that this leader has delivered.
+    pub(super) newest_delivered: Option<u64>,
+    /// When the queue last made progress, as `progress.rs` defines it.
     pub(super) progress_at: Option<Duration>,
-    /// Whether a worker of last resort has had a delivery since then.
+    /// Whether the latest delivery since then went to a worker of last resort.
     pub(super) is_probing: bool,
     /// Since when messages have waited without interruption.
     pub(super) backlog_since: Option<Duration>,
@@ -168,6 +170,7 @@ impl Queue {
             handled: 0,
             requested_at: None,
             unclaimed_since: None,
+            newest_delivered: None,
             progress_at: None,
             is_probing: false,
             backlog_since: None,

@@ -138,12 +138,17 @@ impl Queue {
     }
 
     fn act(&mut self, worker: &Worker, action: &Action, offset: u64) -> Outcome {
+        // A node retries a probe in place of its client.
+        if matches!(action, Action::Acknowledge | Action::Reject { .. })
+            || (matches!(action, Action::Retry { .. }) && !self.is_probing)
+        {
+            self.record_progress();
+        }
         match action {
             Action::Acknowledge => {
                 if self.is_suspect(offset) {
                     self.acquit();
                 }
-                self.record_progress();
                 self.handled += 1;
                 self.acknowledge(offset);
             }

@@ -588,3 +588,14 @@ fn a_stall_lasts_from_the_backlog_or_the_last_progress() {
     partition.act(Action::Acknowledge, held);
     assert_eq!(partition.queue().stall().duration(), Duration::ZERO);
 }
+
+#[test]
+fn releasing_the_same_message_again_and_again_is_a_stall() {
+    let mut partition = with_messages(2, |_| {});
+    for _ in 0..3 {
+        let held = partition.acquire(&worker(1), 1)[0];
+        partition.act(Action::Release { delay: Duration::ZERO }, held);
+        partition.wait(SECOND);
+    }
+    assert!(partition.queue().stall().duration() >= 2 * SECOND);
+}

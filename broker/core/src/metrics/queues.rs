@@ -145,8 +145,8 @@ impl QueueSeries {
         );
         registry.register(
             "queue_stalled_seconds",
-            "Time for which events have been ready without an acknowledgement, or a delivery to \
-             a responsive worker; 0 while the queue is paused",
+            "Time for which events have been ready while no responsive worker has settled one or \
+             received a new one; 0 while the queue is paused",
             stalls,
         );
     }

@@ -158,7 +158,11 @@ impl Queue {
     /// it has `failures`, and otherwise its delay.
     pub(super) fn judge_crash(&mut self, offset: u64, failures: u32) -> (bool, Duration) {
         let (window, trial) = (self.isolation_window(), self.suspects.trials.get(&offset));
-        let was_alone = trial.is_some_and(|trial| trial.is_alone && trial.survived < window);
+        // After the window, other messages may crash the worker, but not keep this one unfinished.
+        let has_reached_lock_max = self.locks[&offset].limit_at <= self.now();
+        let was_alone = trial.is_some_and(|trial| {
+            trial.is_alone && (trial.survived < window || has_reached_lock_max)
+        });
         // The suspect that preceded the crash most closely returns first, and gets the idle worker.
         let delay = trial.map_or(Duration::ZERO, |trial| trial.survived.min(window));
         let limit = self.deliveries_max(offset);

@@ -101,7 +101,7 @@ pub(super) async fn check_stall_is_reported(nodes: &Nodes) {
     let mut subscriber = Subscriber::open(&mut stub, open).await.unwrap();
     let held = subscriber.receive(1).await;
 
-    let cause = "with 1 ready: its workers hold 1 unsettled, and take no more";
+    let cause = "with 1 ready: its workers hold 1 unsettled, and take no new ones";
     let findings = wait_for_stalls(nodes, |all| all.iter().any(|it| it.name == HELD)).await;
     assert!(findings.iter().any(|it| it.name == HELD && it.text.ends_with(cause)), "{findings:?}");
     let (_, page) = http_get(broker.web_addr().unwrap(), &format!("/queues/{HELD}")).await;

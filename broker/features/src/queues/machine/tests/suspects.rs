@@ -215,6 +215,24 @@ fn an_innocent_suspect_survives_the_crash_of_a_busy_worker() {
 }
 
 #[test]
+fn a_message_that_reaches_lock_max_alone_is_exhausted_at_its_limit() {
+    let mut partition = with_messages(1, |it| {
+        (it.max_deliveries, it.on_failure) = (3, OnFailure::Keep);
+        (it.lock, it.lock_max) = (SECOND, 4 * SECOND);
+    });
+    for count in 1..=3 {
+        let delivery = partition.take(1)[0];
+        assert_eq!(delivery.count, count);
+        while partition.act(Action::Extend, delivery) == Outcome::Done {
+            partition.wait(SECOND / 2);
+        }
+        partition.wait(SECOND);
+        partition.wait(2 * SECOND);
+    }
+    assert_eq!(offsets(&partition.take(1)), NONE);
+}
+
+#[test]
 fn the_suspect_that_preceded_a_crash_most_closely_returns_first() {
     let mut partition = after_two_lost_workers(2);
     let long = partition.take(1)[0];

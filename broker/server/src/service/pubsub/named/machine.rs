@@ -48,6 +48,8 @@ const RESPONSE_RECEIPTS_MAX: usize = 5_000;
 const DELIVERY_OVERHEAD_BYTES: usize = 128;
 /// A client that closes its stream this soon after a postponement is leaving cleanly.
 const LEAVING_MAX: Duration = Duration::from_secs(1);
+/// The same for an empty request. It is short, or regular ones would excuse every crash.
+const IDLE_LEAVING_MAX: Duration = Duration::from_millis(100);
 /// How long the client of a stopping node may still settle its events.
 const STOP_GRACE: Duration = Duration::from_millis(500);
 /// How long a stream that the node ends, or that broke, waits for its last settlements.
@@ -88,20 +90,19 @@ enum Phase {
 
 #[derive(Debug)]
 struct Lock {
-    /// When the client got the event. Zero for one of an earlier stream.
-    sent_at: Option<Duration>,
+    /// `None` until the client gets the event.
+    sent_at: Option<SendPosition>,
     /// 0 for an event of an earlier stream.
     attempt: u32,
     confirmed_at: Duration,
     deadline: Option<Duration>,
 }
 
-/// The client's latest postponement.
-#[derive(Clone, Copy, Debug)]
-struct Postponed {
-    at: Duration,
-    /// When the newest of the events that it has postponed was sent.
-    seen_until: Option<Duration>,
+/// An event's position in the stream. The default precedes all, and is that of an earlier stream's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct SendPosition {
+    response: u64,
+    index: usize,
 }
 
 /// The events of one pull that the client has not got yet. Never empty.
@@ -157,7 +158,12 @@ pub(super) struct Machine {
     release_surplus_at: Option<Duration>,
     /// The latest receipts that the client has retried, rejected or postponed.
     returned: RecentReceipts,
-    postponed: Option<Postponed>,
+    /// The number of responses so far.
+    responses: u64,
+    /// The position of the newest event that the client has settled.
+    newest_settled: SendPosition,
+    /// Until this time, a close shows that the client is leaving cleanly.
+    leaving_until: Option<Duration>,
     renewal_interval: Duration,
     renew_at: Duration,
     deadlines: Deadlines,
@@ -181,7 +187,9 @@ impl Machine {
             arrivals: VecDeque::new(),
             release_surplus_at: None,
             returned: RecentReceipts::default(),
-            postponed: None,
+            responses: 0,
+            newest_settled: SendPosition::default(),
+            leaving_until: None,
             renewal_interval: RENEWAL_INTERVAL_MAX,
             renew_at: Duration::ZERO,
             deadlines: Deadlines::new(ack_deadline),
@@ -276,7 +284,9 @@ impl Machine {
             self.pulls.cancel_waiting(now);
         }
         self.deadlines.on_request();
-        if !settlements.is_empty() {
+        if settlements.is_empty() {
+            self.leaving_until = self.leaving_until.max(Some(now + IDLE_LEAVING_MAX));
+        } else {
             self.settlements.on_client_request(now);
         }
         for ValidSettlement { text, queue_id, receipt, action } in settlements {
@@ -295,11 +305,10 @@ impl Machine {
                     self.returned.insert(receipt);
                 }
                 if action.kind == SettleAction::Release {
-                    let sent_at = self.locks.get(&receipt).and_then(|lock| lock.sent_at);
-                    let seen_until = sent_at.max(self.postponed.and_then(|it| it.seen_until));
-                    self.postponed = Some(Postponed { at: now, seen_until });
+                    self.leaving_until = Some(now + LEAVING_MAX);
                 }
-                self.unlock(receipt);
+                let position = self.unlock(receipt).unwrap_or_default();
+                self.newest_settled = self.newest_settled.max(position);
                 self.settlements.add(now, receipt, action, Some(text));
             }
         }
@@ -315,7 +324,7 @@ impl Machine {
             Entry::Occupied(mut lock) => lock.get_mut().deadline = deadline,
             Entry::Vacant(entry) if has_room => {
                 entry.insert(Lock {
-                    sent_at: Some(Duration::ZERO),
+                    sent_at: Some(SendPosition::default()),
                     attempt: 0,
                     confirmed_at: now,
                     deadline,
@@ -335,19 +344,21 @@ impl Machine {
         }
         let is_overdue = |lock: &Lock| lock.deadline.is_some_and(|deadline| deadline <= now);
         let (limit, was_alone) = (self.queue.max_deliveries, self.sent == 1);
+        if self.locks.values().any(is_overdue) {
+            self.deadlines
+                .on_overdue(now, limit, || begun_events(&self.locks, self.newest_settled));
+            self.pulls.cancel_waiting(now);
+        }
         let judge = |(&receipt, lock): (&QueueReceipt, &Lock)| {
             let miss = Miss { receipt, attempt: lock.attempt, was_alone };
-            match lock.sent_at.is_some() {
-                true => (receipt, self.deadlines.on_missed(now, limit, miss)),
-                false => (receipt, self.deadlines.on_unread(now, limit)),
+            match lock.sent_at {
+                Some(_) => (receipt, self.deadlines.judge(now, limit, miss)),
+                // The client has not even read it.
+                None => (receipt, Action::new(SettleAction::Release, 0)),
             }
         };
         let overdue = self.locks.iter().filter(|(_, lock)| is_overdue(lock));
-        let overdue: Vec<_> = overdue.map(judge).collect();
-        if !overdue.is_empty() {
-            self.pulls.cancel_waiting(now);
-        }
-        for (receipt, action) in overdue {
+        for (receipt, action) in overdue.map(judge).collect::<Vec<_>>() {
             self.lose(receipt);
             self.settlements.add(now, receipt, action, None);
         }
@@ -355,15 +366,15 @@ impl Machine {
         self.deadlines.set_next(now, self.locks.values().filter_map(|lock| lock.deadline).min());
     }
 
-    /// Stops renewing a lock. Returns whether the client had its event.
-    fn unlock(&mut self, receipt: QueueReceipt) -> bool {
-        let was_sent = self.locks.remove(&receipt).is_some_and(|lock| lock.sent_at.is_some());
-        self.sent -= usize::from(was_sent);
-        was_sent
+    /// Stops renewing a lock. Returns the position of its event, if the client had it.
+    fn unlock(&mut self, receipt: QueueReceipt) -> Option<SendPosition> {
+        let position = self.locks.remove(&receipt)?.sent_at?;
+        self.sent -= 1;
+        Some(position)
     }
 
     fn lose(&mut self, receipt: QueueReceipt) {
-        if self.unlock(receipt) {
+        if self.unlock(receipt).is_some() {
             self.settlements.reports.lost.push_back(receipts::encode(self.queue_id, &receipt));
         }
     }
@@ -400,10 +411,11 @@ impl Machine {
     /// Releases the events that crossed the last requests of a client which is leaving cleanly. If
     /// it has crashed instead, its next stream gets them before it can postpone anything.
     fn release_unseen(&mut self, now: Duration) {
-        let Some(postponed) = self.postponed.filter(|it| now <= it.at + LEAVING_MAX) else {
+        if self.leaving_until.is_none_or(|until| now > until) {
             return;
-        };
-        let unseen = self.locks.iter().filter(|(_, lock)| lock.sent_at > postponed.seen_until);
+        }
+        let is_unseen = |position: SendPosition| position.response > self.newest_settled.response;
+        let unseen = self.locks.iter().filter(|(_, lock)| lock.sent_at.is_some_and(is_unseen));
         for receipt in unseen.map(|(receipt, _)| *receipt).collect::<Vec<_>>() {
             self.release(now, receipt);
         }
@@ -581,6 +593,7 @@ impl Machine {
             return Some(output);
         };
         let mut bytes = 0;
+        self.responses += 1;
         while self.sent < slots
             && let Some(message) = arrival.messages.front()
         {
@@ -590,7 +603,9 @@ impl Machine {
             }
             let receipt = message.receipt.unwrap_or_default();
             let lock = self.locks.get_mut(&receipt).expect("an event that has arrived has a lock");
-            (lock.sent_at, lock.deadline) = (Some(now), self.deadlines.start(now, None));
+            lock.sent_at =
+                Some(SendPosition { response: self.responses, index: output.messages.len() });
+            lock.deadline = self.deadlines.start(now, None);
             self.deadlines.on_sent(receipt);
             self.sent += 1;
             output.messages.extend(arrival.messages.pop_front());
@@ -616,4 +631,16 @@ impl Machine {
         }
         self.settlements.check_invariants();
     }
+}
+
+/// Returns the held events that cannot be waiting behind another: those before the newest settled
+/// one, and a single one after it.
+fn begun_events(
+    locks: &HashMap<QueueReceipt, Lock>,
+    newest_settled: SendPosition,
+) -> Vec<QueueReceipt> {
+    let held = locks.iter().filter_map(|(receipt, lock)| Some((*receipt, lock.sent_at?)));
+    let later = held.clone().filter(|(_, position)| *position >= newest_settled).count();
+    let begun = held.filter(|(_, position)| *position < newest_settled || later == 1);
+    begun.map(|(receipt, _)| receipt).collect()
 }

@@ -86,7 +86,9 @@ fn explain(queue: &v1::QueueServiceGetResponse, stall: Stall) -> Option<String> 
         State::TooManyUnacknowledged => {
             format!("it has reached unacked_max, and waits for {blocker} to be finished")
         }
-        _ if in_flight > 0 => format!("its workers hold {in_flight} unsettled, and take no more"),
+        _ if in_flight > 0 => {
+            format!("its workers hold {in_flight} unsettled, and take no new ones")
+        }
         _ => "its workers are connected, but finish none".to_owned(),
     };
     let seconds = stalled_for.as_secs();
@@ -113,7 +115,7 @@ mod tests {
         };
         assert_eq!(
             cause(State::Flowing, 2, long),
-            "has made no progress for 35 s with 3 ready: its workers hold 2 unsettled, and take no more"
+            "has made no progress for 35 s with 3 ready: its workers hold 2 unsettled, and take no new ones"
         );
         assert!(cause(State::Flowing, 0, long).ends_with("connected, but finish none"));
         assert!(cause(State::BlockedByKeys, 1, long).contains("offset 7 of partition 0"));

@@ -5,11 +5,12 @@
 //!
 //! A client that has missed one is *unresponsive* until its next request. It then only gets
 //! *probes*: single events that no other worker takes. It may be frozen, or alive with only events
-//! that hang its handler. The two look the same, so probes become dead letters ever more rarely, but
-//! never cease to.
+//! that hang its handler. The two look the same. So the events that it had begun to handle use up
+//! their deliveries, and other probes become dead letters ever more rarely, but never cease to.
 
 use std::time::Duration;
 
+use foldhash::HashSet;
 use highwater_wire::internal::SubscriberState;
 use highwater_wire::v1::{QueueReceipt, SettleAction};
 
@@ -34,13 +35,13 @@ pub(super) struct Deadlines {
 }
 
 /// The state of a client that is unresponsive.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Probing {
     since: Duration,
-    /// The partition and the offset of the only event that the client held then.
-    cause: Option<(u32, i64)>,
+    /// The partition and the offset of each event that the client had begun to handle then.
+    begun: HashSet<(u32, i64)>,
     latest_probe: Option<QueueReceipt>,
-    /// Before this time, no probe but the cause is exhausted.
+    /// Before this time, no other probe is exhausted.
     spared_until: Duration,
 }
 
@@ -72,7 +73,7 @@ impl Deadlines {
 
     /// Returns the times at which a deadline passes, or [`Self::room`] changes. Some may have passed.
     pub(super) fn timers(&self) -> impl Iterator<Item = Duration> {
-        let spared_until = self.probing.map(|probing| probing.spared_until);
+        let spared_until = self.probing.as_ref().map(|probing| probing.spared_until);
         self.next.into_iter().chain(spared_until)
     }
 
@@ -84,7 +85,7 @@ impl Deadlines {
         limit: u32,
         is_held: impl Fn(QueueReceipt) -> bool,
     ) -> usize {
-        match self.probing {
+        match &self.probing {
             None => usize::MAX,
             // An event that may not be delivered twice can be spared only by not sending it.
             Some(probing) if limit == 1 && now < probing.spared_until => 0,
@@ -114,40 +115,39 @@ impl Deadlines {
         }
     }
 
-    /// Records that the client is unresponsive, and returns its state.
-    fn probing(&mut self, now: Duration, limit: u32) -> &mut Probing {
+    /// Records that a deadline has passed. `begun` lists the events that the client is known to
+    /// have begun to handle.
+    pub(super) fn on_overdue(
+        &mut self,
+        now: Duration,
+        limit: u32,
+        begun: impl FnOnce() -> Vec<QueueReceipt>,
+    ) {
         let deadlines = SPARED_DEADLINES_PER_RETRY.saturating_mul(limit.saturating_sub(1));
         let spared_until = now + self.default.unwrap_or_default() * deadlines;
-        self.probing.get_or_insert(Probing {
+        self.probing.get_or_insert_with(|| Probing {
             since: now,
-            cause: None,
+            begun: begun().iter().map(|receipt| (receipt.partition, receipt.offset)).collect(),
             latest_probe: None,
             spared_until,
-        })
-    }
-
-    /// Decides about an event that the client has not even read by its deadline.
-    pub(super) fn on_unread(&mut self, now: Duration, limit: u32) -> Action {
-        self.probing(now, limit);
-        Action::new(SettleAction::Release, 0)
+        });
     }
 
     /// Decides about an event that the client has not settled by its deadline.
-    pub(super) fn on_missed(&mut self, now: Duration, limit: u32, miss: Miss) -> Action {
+    pub(super) fn judge(&mut self, now: Duration, limit: u32, miss: Miss) -> Action {
         let retry = |delay_ms, subscriber| Action {
             kind: SettleAction::Retry,
             reason: REASON.to_owned(),
             delay_ms,
             subscriber,
         };
-        let event = Some((miss.receipt.partition, miss.receipt.offset));
-        let is_cause = miss.was_alone && !self.is_unresponsive();
-        let probing = self.probing(now, limit);
-        if is_cause || probing.cause == event {
-            probing.cause = event;
+        let probing = self.probing.as_mut().expect("`on_overdue` comes first");
+        let is_probe = probing.latest_probe == Some(miss.receipt);
+        let had_begun = probing.begun.contains(&(miss.receipt.partition, miss.receipt.offset));
+        if had_begun && (is_probe || miss.was_alone) {
             return retry(None, SubscriberState::Unspecified);
         }
-        if probing.latest_probe != Some(miss.receipt) {
+        if !is_probe {
             return retry(Some(0), SubscriberState::Unresponsive);
         }
         if miss.attempt >= limit {

@@ -536,6 +536,40 @@ fn closing_counts_no_failure_for_events_that_crossed_the_postponements() {
 }
 
 #[test]
+fn closing_counts_no_failure_right_after_an_empty_request() {
+    for (pause, is_clean) in [(STEP, true), (IDLE_LEAVING_MAX + STEP, false)] {
+        let mut world = World::with_deadline(0, 10, Some(Duration::from_secs(1)));
+        world.publish(0, 5);
+        world.run_until("the events arrive", |world| world.held.len() == 5);
+        world.machine.settle(world.now, Vec::new());
+        world.run(pause);
+        world.machine.end(world.now, Ending::Closed);
+        world.run_until("the stream ends", |world| world.machine.has_ended());
+        assert_eq!((world.machine.has_ended_cleanly(), world.locked() == 0), (is_clean, is_clean));
+    }
+}
+
+#[test]
+fn events_that_a_silent_client_has_passed_over_are_not_spared() {
+    let deadline = Duration::from_secs(1);
+    // The model's leaders deliver the first event again and again. Its third failure is its last.
+    for (acknowledged, is_spared) in [(0, true), (3, false)] {
+        let mut world = World::with_deadline(0, 10, Some(deadline));
+        world.publish(0, 4);
+        world.run_until("the events arrive", |world| world.held.len() == 4);
+        let receipt = |text: &String| receipts::decode(text).unwrap().1;
+        let (settled, hanging) =
+            world.held.iter().cloned().partition(|text| receipt(text).offset == acknowledged);
+        world.held = settled;
+        world.settle(1, SettleAction::Acknowledge);
+        world.held = hanging;
+        world.run(4 * deadline);
+        let failures = world.events.iter().map(|event| event.failures).max();
+        assert_eq!(failures == Some(2), is_spared, "{failures:?}");
+    }
+}
+
+#[test]
 fn an_extended_event_does_not_take_the_place_of_a_probe() {
     let deadline = Duration::from_secs(1);
     let mut world = World::with_deadline(0, 10, Some(deadline));

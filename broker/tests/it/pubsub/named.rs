@@ -318,6 +318,19 @@ async fn extension_sets_the_deadline_and_closing_counts_a_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_postponement_releases_the_events_that_cross_a_close() {
+    for (postponed, attempt) in [(vec![Delivery::default()], 1), (Vec::new(), 2)] {
+        let (_broker, mut stub) = start_node(&[], &["in flight"]).await;
+        let mut subscriber = subscribe_with_deadline(&mut stub, 3_600_000).await;
+        subscriber.receive(1).await;
+        subscriber.settle(&postponed, Outcome::Postpone);
+        subscriber.close_sending();
+        end(&mut subscriber).await.unwrap();
+        assert_eq!(attempts(&subscribe(&mut stub, 0).await.receive(1).await), [attempt].into());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retry_settings_apply_to_a_new_subscription_and_must_match_an_existing_one() {
     let (_broker, mut stub) = start_node(&[], &["a"]).await;
     let mut request = open(TOPIC, "billing", "");

@@ -16,7 +16,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use highwater_wire::internal::LinkRequest;
 use highwater_wire::internal::link_request::Message as Request;
-use highwater_wire::pubsub::v1::{Open, Settlement, SubscribeResponse};
+use highwater_wire::pubsub::v1::{Open, Outcome, Settlement, SubscribeResponse};
 use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1;
 use highwater_wire::v1::work_response::Message as Response;
@@ -194,8 +194,18 @@ impl NamedStream {
     }
 
     /// Takes the settlements of one request, or none of them if one is invalid.
-    pub(crate) fn take_settlements(&mut self, sent: Vec<Settlement>) -> Result<(), BrokerError> {
-        self.machine.settle(self.service.clock.monotonic(), receipts::validate(sent)?);
+    pub(crate) fn take_settlements(
+        &mut self,
+        mut sent: Vec<Settlement>,
+    ) -> Result<(), BrokerError> {
+        let now = self.service.clock.monotonic();
+        // A client that holds nothing has no other way to show that it is leaving cleanly.
+        let postpones_nothing =
+            |it: &mut Settlement| it.receipt.is_empty() && it.outcome() == Outcome::Postpone;
+        if sent.pop_if(postpones_nothing).is_some() {
+            self.machine.on_postponement(now);
+        }
+        self.machine.settle(now, receipts::validate(sent)?);
         Ok(())
     }
 

@@ -48,8 +48,6 @@ const RESPONSE_RECEIPTS_MAX: usize = 5_000;
 const DELIVERY_OVERHEAD_BYTES: usize = 128;
 /// A client that closes its stream this soon after a postponement is leaving cleanly.
 const LEAVING_MAX: Duration = Duration::from_secs(1);
-/// The same for an empty request. It is short, or regular ones would excuse every crash.
-const IDLE_LEAVING_MAX: Duration = Duration::from_millis(100);
 /// How long the client of a stopping node may still settle its events.
 const STOP_GRACE: Duration = Duration::from_millis(500);
 /// How long a stream that the node ends, or that broke, waits for its last settlements.
@@ -284,9 +282,7 @@ impl Machine {
             self.pulls.cancel_waiting(now);
         }
         self.deadlines.on_request();
-        if settlements.is_empty() {
-            self.leaving_until = self.leaving_until.max(Some(now + IDLE_LEAVING_MAX));
-        } else {
+        if !settlements.is_empty() {
             self.settlements.on_client_request(now);
         }
         for ValidSettlement { text, queue_id, receipt, action } in settlements {
@@ -305,7 +301,7 @@ impl Machine {
                     self.returned.insert(receipt);
                 }
                 if action.kind == SettleAction::Release {
-                    self.leaving_until = Some(now + LEAVING_MAX);
+                    self.on_postponement(now);
                 }
                 let position = self.unlock(receipt).unwrap_or_default();
                 self.newest_settled = self.newest_settled.max(position);
@@ -313,6 +309,10 @@ impl Machine {
             }
         }
         self.drop_unlocked_arrivals();
+    }
+
+    pub(super) fn on_postponement(&mut self, now: Duration) {
+        self.leaving_until = Some(now + LEAVING_MAX);
     }
 
     /// Restarts an event's deadline. If the event is from an earlier stream, the next renewal shows

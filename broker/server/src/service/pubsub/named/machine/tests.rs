@@ -536,20 +536,6 @@ fn closing_counts_no_failure_for_events_that_crossed_the_postponements() {
 }
 
 #[test]
-fn closing_counts_no_failure_right_after_an_empty_request() {
-    for (pause, is_clean) in [(STEP, true), (IDLE_LEAVING_MAX + STEP, false)] {
-        let mut world = World::with_deadline(0, 10, Some(Duration::from_secs(1)));
-        world.publish(0, 5);
-        world.run_until("the events arrive", |world| world.held.len() == 5);
-        world.machine.settle(world.now, Vec::new());
-        world.run(pause);
-        world.machine.end(world.now, Ending::Closed);
-        world.run_until("the stream ends", |world| world.machine.has_ended());
-        assert_eq!((world.machine.has_ended_cleanly(), world.locked() == 0), (is_clean, is_clean));
-    }
-}
-
-#[test]
 fn events_that_a_silent_client_has_passed_over_are_not_spared() {
     let deadline = Duration::from_secs(1);
     // The model's leaders deliver the first event again and again. Its third failure is its last.

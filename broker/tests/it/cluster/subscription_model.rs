@@ -18,10 +18,12 @@ mod ledger;
 mod status;
 mod subscriber;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::join_all;
+use highwater_proto::pubsub::v1::Event;
 use highwater_proto::v1;
 use highwater_proto::v1::queue_service_client::QueueServiceClient;
 use rand::rngs::SmallRng;
@@ -32,7 +34,7 @@ use tokio::time::{sleep, timeout};
 use self::ledger::{Job, Kind, Ledger};
 use super::nodes::{Nodes, stable_leaders};
 use super::revocation::test_cluster::TestCluster;
-use crate::pubsub::{event, request};
+use crate::pubsub::{Subscriber, event, open, request, stub};
 use crate::queues::client::map;
 
 const SEEDS_PER_CLUSTER: usize = 25;
@@ -77,7 +79,6 @@ impl Scenario {
             ("order", if is_ordered { "key" } else { "none" }),
             ("lock", &format!("{}s", LOCK.as_secs())),
             ("max_deliveries", &max_deliveries.to_string()),
-            ("on_failure", "drop"),
         ]);
         let (topic, queue) = (name.clone(), name.clone());
         let create =
@@ -93,12 +94,14 @@ impl Scenario {
         let drained = async {
             self.publish(jobs).await;
             self.has_faults.clone().wait_for(|has_faults| !has_faults).await.unwrap();
-            let is_drained = timeout(DRAIN_MAX, self.wait_until_drained()).await.is_ok();
-            assert!(is_drained, "seed {}: S1: the queue has stalled: {:?}", self.seed, self.ledger);
+            let Ok(letters) = timeout(DRAIN_MAX, self.wait_until_drained()).await else {
+                panic!("seed {}: S1: the queue has stalled: {:?}", self.seed, self.ledger);
+            };
+            self.read_dead_letters(letters).await
         };
         tokio::select! {
             _ = subscribers => unreachable!("the first subscriber never leaves"),
-            () = drained => self.ledger.check_outcomes(self.max_deliveries),
+            letters = drained => self.ledger.check_outcomes(self.max_deliveries, &letters),
         }
     }
 
@@ -119,20 +122,37 @@ impl Scenario {
         }
     }
 
-    async fn wait_until_drained(&self) {
+    /// Returns the number of dead letters.
+    async fn wait_until_drained(&self) -> u64 {
         let address = format!("http://{}", self.addresses[0]);
         let mut queues = QueueServiceClient::connect(address).await.unwrap();
         let request = v1::QueueServiceGetRequest { name: self.name.clone(), ..Default::default() };
         loop {
             let partitions = queues.get(request.clone()).await.unwrap().into_inner().partitions;
             let counts = partitions.iter().filter_map(|partition| partition.counts);
-            let finished: u64 = counts.map(|counts| counts.acknowledged).sum();
+            let finished: u64 = counts.clone().map(|counts| counts.acknowledged).sum();
             self.ledger.set_unfinished(u64::from(JOBS) - finished);
             if finished == u64::from(JOBS) {
-                return;
+                return counts.map(|counts| counts.dead_lettered).sum();
             }
             sleep(subscriber::RECONNECT_DELAY).await;
         }
+    }
+
+    /// Returns the number of deliveries of each dead letter, by its job's ID.
+    async fn read_dead_letters(&self, count: u64) -> BTreeMap<u32, u32> {
+        if count == 0 {
+            return BTreeMap::new();
+        }
+        let open = open(&format!("{}.dead-letter", self.name), "", "start");
+        let stream = Subscriber::open(&mut stub(&self.addresses[0]).await, open).await;
+        let letters = stream.unwrap().receive(count.try_into().unwrap()).await;
+        let number = |bytes: &[u8]| str::from_utf8(bytes).unwrap().parse().unwrap();
+        let parse = |letter: Event| {
+            let attempts = letter.headers.iter().find(|it| it.name == "dead-letter-attempts");
+            (number(letter.value.as_ref().unwrap()), number(&attempts.unwrap().value))
+        };
+        letters.into_iter().map(|delivery| parse(delivery.event.unwrap())).collect()
     }
 }
 

@@ -35,13 +35,12 @@ impl Job {
 /// What became of a job's latest delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    Undelivered,
-    /// Held, or given up in a way that may use up the job's deliveries.
-    Delivered,
     /// Held along with other jobs when its subscriber crashed.
     SharedCrash,
     /// Held when its stream's node stopped cleanly, at this time.
     Interrupted(Duration),
+    /// None yet, still held, or given up in a way that may use up the job's deliveries.
+    Other,
 }
 
 #[derive(Debug)]
@@ -72,7 +71,7 @@ pub(super) struct Ledger {
 impl Ledger {
     pub(super) fn new(seed: u64, jobs: &[Job], is_ordered: bool) -> Self {
         let entry =
-            |job: &Job| Entry { job: *job, attempt: 0, fate: Fate::Undelivered, is_handled: false };
+            |job: &Job| Entry { job: *job, attempt: 0, fate: Fate::Other, is_handled: false };
         let entries = jobs.iter().map(entry).collect();
         let state = State { entries, latest: BTreeMap::new(), unfinished: u64::MAX };
         Self { seed, is_ordered, clock: SystemClock::new(), state: Mutex::new(state) }
@@ -90,7 +89,7 @@ impl Ledger {
             let elapsed = self.clock.monotonic() - at;
             assert!(elapsed > LOCK / 3, "seed {seed}: S4: a clean stop lost the lock of {id}");
         }
-        (entry.attempt, entry.fate) = (attempt, Fate::Delivered);
+        (entry.attempt, entry.fate) = (attempt, Fate::Other);
         let job = entry.job;
         let previous = state.latest.insert(job.key(), id).unwrap_or(0);
         assert!(!self.is_ordered || previous <= id, "seed {seed}: S4: {id} follows {previous}");
@@ -114,7 +113,7 @@ impl Ledger {
 
     /// Records that a subscriber has given up the locks of an earlier stream.
     pub(super) fn released(&self, held: &[(Job, u32)]) {
-        self.set_fate(held, Fate::Delivered);
+        self.set_fate(held, Fate::Other);
     }
 
     fn set_fate(&self, held: &[(Job, u32)], fate: Fate) {
@@ -135,18 +134,19 @@ impl Ledger {
     }
 
     /// Checks, once the queue is empty, that it had a reason for each job that it has given up.
-    pub(super) fn check_outcomes(&self, max_deliveries: u32) {
+    /// `letters` has the number of deliveries of each such job.
+    pub(super) fn check_outcomes(&self, max_deliveries: u32, letters: &BTreeMap<u32, u32>) {
+        let seed = self.seed;
         for entry in &self.state().entries {
-            let Entry { job, attempt, fate, is_handled } = *entry;
-            let is_blameless = match fate {
-                Fate::Undelivered => true,
-                Fate::SharedCrash => {
-                    (max_deliveries..max_deliveries + SHARED_CRASHES_MAX).contains(&attempt)
-                }
-                Fate::Delivered | Fate::Interrupted(_) => false,
+            let Some(&deliveries) = letters.get(&entry.job.id) else {
+                assert!(entry.is_handled, "seed {seed}: the queue has lost {entry:?}");
+                continue;
             };
-            let is_wrong = job.kind != Kind::Poison && !is_handled && is_blameless;
-            assert!(!is_wrong, "seed {}: S2: the queue gave up {entry:?}", self.seed);
+            // A subscriber may have crashed before it read the last delivery.
+            let was_shared = entry.fate == Fate::SharedCrash && entry.attempt == deliveries;
+            let is_innocent = was_shared && entry.job.kind != Kind::Poison;
+            let limit = max_deliveries + if is_innocent { SHARED_CRASHES_MAX } else { 0 };
+            assert!(deliveries >= limit, "seed {seed}: S2: gave up {entry:?} after {deliveries}");
         }
     }
 }

@@ -140,7 +140,7 @@ impl PubSubService {
                 () = wait_until_set(stopping) => {}
             }
         };
-        let client_id = Worker::listed_name(&worker_name(&principal, &open.client_name)).to_owned();
+        let client_id = Worker::listed_name(worker_name(&principal, &open.client_name)).to_owned();
         let mut applied = applied_settings(&queue);
         (applied.in_flight_max, applied.ack_deadline_ms) =
             (count(in_flight_max), open.ack_deadline_ms);

@@ -3,36 +3,74 @@
 //! Reads return `Bytes` that keep the mapping alive. This module never writes or resizes a file.
 #![expect(unsafe_code, reason = "slicing a mapped file requires it; see `Slice`")]
 
-use std::fs::File;
+use std::collections::HashMap;
+use std::fs::{File, Metadata};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::ptr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_platform::{HAS_COHERENT_MAPPINGS, platform};
 use memmap2::{MmapOptions, MmapRaw};
+use parking_lot::Mutex;
 
 use crate::disk::InUse;
 
 const _: () = assert!(HAS_COHERENT_MAPPINGS, "the broker needs Linux or macOS");
 
+/// A file's device and inode, which outlast its name.
+type FileId = (u64, u64);
+
+/// Counts the mappings of each file, so that none is shortened or reused while it has one. Only
+/// some file systems can tell that.
+#[derive(Debug, Default)]
+pub(crate) struct MappedFiles(Mutex<HashMap<FileId, usize>>);
+
+impl MappedFiles {
+    pub(crate) fn contains(&self, file: &Metadata) -> bool {
+        self.0.lock().contains_key(&(file.dev(), file.ino()))
+    }
+}
+
+/// A mapping that is counted for as long as it exists.
+#[derive(Debug)]
+struct CountedMap {
+    raw: MmapRaw,
+    file: FileId,
+    all: Arc<MappedFiles>,
+}
+
+impl Drop for CountedMap {
+    fn drop(&mut self) {
+        let mut all = self.all.0.lock();
+        match all.get_mut(&self.file) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => _ = all.remove(&self.file),
+        }
+    }
+}
+
 /// A shared, read-only mapping of a file from its first byte. It may extend past the file's current
 /// end.
 #[derive(Debug)]
 pub(crate) struct Mapping {
-    map: Arc<MmapRaw>,
+    map: Arc<CountedMap>,
 }
 
 impl Mapping {
     /// Maps the first `len` bytes (at least 1) of `file`. The file may be shorter and grow later.
-    pub(crate) fn new(file: &File, len: usize) -> io::Result<Self> {
-        let map = MmapOptions::new().len(len).map_raw_read_only(file)?;
-        Ok(Self { map: Arc::new(map) })
+    pub(crate) fn new(file: &File, len: usize, all: &Arc<MappedFiles>) -> io::Result<Self> {
+        let metadata = file.metadata()?;
+        let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
+        let file = (metadata.dev(), metadata.ino());
+        *all.0.lock().entry(file).or_default() += 1;
+        Ok(Self { map: Arc::new(CountedMap { raw, file, all: Arc::clone(all) }) })
     }
 
     /// Length of the mapping in bytes; the file may be shorter.
     pub(crate) fn len(&self) -> usize {
-        self.map.len()
+        self.map.raw.len()
     }
 
     /// Returns a tracker of references to this mapping and its slices.
@@ -44,14 +82,14 @@ impl Mapping {
     /// lies within the file. Panics if it exceeds the mapping, which is a bug in this crate.
     pub(crate) fn slice(&self, offset: usize, len: usize) -> Bytes {
         let end = offset.checked_add(len);
-        assert!(end.is_some_and(|end| end <= self.map.len()), "a slice extends past its mapping");
+        assert!(end.is_some_and(|end| end <= self.len()), "a slice extends past its mapping");
         Bytes::from_owner(Slice { map: Arc::clone(&self.map), offset, len })
     }
 }
 
 /// An immutable range of a mapping.
 struct Slice {
-    map: Arc<MmapRaw>,
+    map: Arc<CountedMap>,
     offset: usize,
     len: usize,
 }
@@ -67,9 +105,9 @@ impl AsRef<[u8]> for Slice {
         //
         // The compiler cannot rule out three hazards: another process that shortens the file causes
         // SIGBUS, one that writes to it changes bytes under a `&[u8]`, and a device read error also
-        // causes SIGBUS. The directory lock and the rule that no mapped file is shortened exclude
-        // our own processes. A faulty device stops the node (`exit_on_read_fault`).
-        unsafe { std::slice::from_raw_parts(self.map.as_ptr().add(self.offset), self.len) }
+        // causes SIGBUS. The directory lock and `MappedFiles` exclude our own processes. A faulty
+        // device stops the node (`exit_on_read_fault`).
+        unsafe { std::slice::from_raw_parts(self.map.raw.as_ptr().add(self.offset), self.len) }
     }
 }
 
@@ -134,7 +172,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("segment");
         std::fs::write(&path, [7; 8192]).unwrap();
-        let mapping = Mapping::new(&File::open(&path).unwrap(), 8192).unwrap();
+        let mapping = Mapping::new(&File::open(&path).unwrap(), 8192, &Arc::default()).unwrap();
         let slice = mapping.slice(5000, 100);
         let mut buffer = [0; PATH_BUFFER_BYTES];
         let found = platform().mapped_path(slice.as_ptr() as usize, &mut buffer);

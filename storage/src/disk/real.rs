@@ -21,7 +21,7 @@ use super::group_commit::GroupCommit;
 use super::reclaimer::Reclaimer;
 use super::{Disk, DiskFile, DiskSpace, InUse, check_range};
 use crate::error::is_out_of_descriptors;
-use crate::mapping::Mapping;
+use crate::mapping::{MappedFiles, Mapping};
 
 /// The maximum number of slices in one `pwritev`.
 const IO_SLICES_MAX: usize = 1024;
@@ -122,7 +122,15 @@ impl RealDisk {
     fn file(&self, file: File, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
         let metadata = file.metadata()?;
         let anchor = self.anchor(metadata.dev(), path.parent().unwrap_or(path))?;
-        Ok(Arc::new(RealFile::new(file, metadata.len(), mapped_len, anchor)?))
+        let (len, mapped_files) = (metadata.len(), Arc::clone(&self.reclaimer.mapped_files));
+        let mapping = if mapped_len == 0 {
+            None
+        } else {
+            let mapped_len = usize::try_from(mapped_len.max(len)).map_err(io::Error::other)?;
+            Some(Mapping::new(&file, mapped_len, &mapped_files)?)
+        };
+        let (len, sync_latch) = (AtomicU64::new(len), SyncLatch::default());
+        Ok(Arc::new(RealFile { file, mapping, mapped_files, len, anchor, sync_latch }))
     }
 
     fn anchor(&self, device: u64, dir: &Path) -> io::Result<Arc<SyncfsAnchor>> {
@@ -311,22 +319,10 @@ impl Disk for RealDisk {
 struct RealFile {
     file: File,
     mapping: Option<Mapping>,
+    mapped_files: Arc<MappedFiles>,
     len: AtomicU64,
     anchor: Arc<SyncfsAnchor>,
     sync_latch: SyncLatch,
-}
-
-impl RealFile {
-    fn new(file: File, len: u64, mapped_len: u64, anchor: Arc<SyncfsAnchor>) -> io::Result<Self> {
-        let mapping = if mapped_len == 0 {
-            None
-        } else {
-            let mapped_len = usize::try_from(mapped_len.max(len)).map_err(io::Error::other)?;
-            Some(Mapping::new(&file, mapped_len)?)
-        };
-        let (len, sync_latch) = (AtomicU64::new(len), SyncLatch::default());
-        Ok(Self { file, mapping, len, anchor, sync_latch })
-    }
 }
 
 impl DiskFile for RealFile {
@@ -407,7 +403,7 @@ impl DiskFile for RealFile {
     }
 
     fn is_shared(&self) -> bool {
-        self.file.metadata().map_or(true, |metadata| metadata.nlink() > 1)
+        self.file.metadata().map_or(true, |it| it.nlink() > 1 || self.mapped_files.contains(&it))
             || !matches!(platform().run_as_sole_user(&self.file, &|| Ok(())), Ok(true))
     }
 

@@ -17,6 +17,8 @@ use highwater_platform::process::{open_files_max, time_since_boot};
 use highwater_platform::{free_reserved_and_total_bytes, platform};
 use parking_lot::Mutex;
 
+use crate::mapping::MappedFiles;
+
 /// The space that one truncation frees.
 const STEP_BYTES: u64 = 1 << 20;
 /// The pause after a step, as a multiple of the time that the step took.
@@ -32,7 +34,10 @@ const DESCRIPTOR_DIVISOR: u64 = 64;
 
 /// The removed files whose space is not free yet. Its thread runs only while there are any.
 #[derive(Debug, Default)]
-pub(super) struct Reclaimer(Mutex<Queue>);
+pub(super) struct Reclaimer {
+    queue: Mutex<Queue>,
+    pub(super) mapped_files: Arc<MappedFiles>,
+}
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -78,7 +83,7 @@ impl Reclaimer {
     fn push(self: &Arc<Self>, removed: RemovedFile) {
         let files_max = open_files_max().map_or(u64::MAX, |files| files / DESCRIPTOR_DIVISOR);
         let free_bytes = removed.free_bytes();
-        let mut queue = self.0.lock();
+        let mut queue = self.queue.lock();
         if queue.files.len() as u64 >= files_max
             || !may_withhold(queue.bytes + removed.len, free_bytes)
         {
@@ -99,7 +104,7 @@ impl Reclaimer {
         while let Some((mut removed, withheld_bytes)) = self.pop() {
             while may_withhold(withheld_bytes, removed.free_bytes()) {
                 let started = time_since_boot();
-                let pause = match removed.step(started) {
+                let pause = match removed.step(started, &self.mapped_files) {
                     Step::Truncated => time_since_boot().saturating_sub(started) * PAUSE_PER_STEP,
                     Step::InUse => PAUSE_MAX,
                     Step::Finished => break,
@@ -112,7 +117,7 @@ impl Reclaimer {
     /// Returns the next file, and the bytes that it and the queue withhold. After `None`, the thread
     /// must exit.
     fn pop(&self) -> Option<(RemovedFile, u64)> {
-        let mut queue = self.0.lock();
+        let mut queue = self.queue.lock();
         let (removed, withheld_bytes) = (queue.files.pop_front(), queue.bytes);
         queue.bytes -= removed.as_ref().map_or(0, |removed| removed.len);
         queue.has_thread = removed.is_some();
@@ -130,14 +135,18 @@ impl RemovedFile {
         free_reserved_and_total_bytes(&self.file).map_or(0, |[free_bytes, ..]| free_bytes)
     }
 
-    fn step(&mut self, now: Duration) -> Step {
+    fn step(&mut self, now: Duration, mapped_files: &MappedFiles) -> Step {
         // A hard link may be an operator's copy of the data directory.
-        let has_name = self.file.metadata().map_or(true, |metadata| metadata.nlink() > 0);
-        if has_name || self.len == 0 {
-            return Step::Finished;
-        }
+        let nameless = self.file.metadata().ok().filter(|metadata| metadata.nlink() == 0);
+        let Some(metadata) = nameless.filter(|_| self.len > 0) else { return Step::Finished };
         let len = self.len.saturating_sub(STEP_BYTES);
-        match platform().run_as_sole_user(&self.file, &|| self.file.set_len(len)) {
+        let truncated = if mapped_files.contains(&metadata) {
+            Ok(false)
+        } else {
+            // The lease protects other programs, such as a backup tool.
+            platform().run_as_sole_user(&self.file, &|| self.file.set_len(len))
+        };
+        match truncated {
             Ok(true) => {
                 self.len = len;
                 Step::Truncated
@@ -168,20 +177,25 @@ mod tests {
     }
 
     /// Maps a file and closes it, as the log does while a reader still holds a slice.
-    fn map(path: &Path) -> bytes::Bytes {
-        Mapping::new(&File::open(path).unwrap(), 1).unwrap().slice(0, 1)
+    fn map(path: &Path, mapped: &Arc<MappedFiles>) -> bytes::Bytes {
+        Mapping::new(&File::open(path).unwrap(), 1, mapped).unwrap().slice(0, 1)
     }
 
     #[test]
     fn file_is_truncated_only_after_its_last_mapping_is_gone() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut removed, slice) = removed(dir.path(), map);
-        assert_ne!(removed.step(Duration::ZERO), Step::Truncated);
-        assert_eq!(removed.step(SHARED_WAIT_MAX), Step::Finished);
+        let mapped = Arc::default();
+        let (mut removed, [slice, other]) =
+            removed(dir.path(), |path| [map(path, &mapped), map(path, &mapped)]);
+        drop(other);
+        assert!(mapped.contains(&removed.file.metadata().unwrap()));
+        assert_eq!(removed.step(Duration::ZERO, &mapped), Step::InUse);
+        assert_eq!(removed.step(SHARED_WAIT_MAX, &mapped), Step::Finished);
         assert_eq!(slice, [0][..]);
         drop(slice);
+        assert!(!mapped.contains(&removed.file.metadata().unwrap()));
         let lengths = std::iter::from_fn(|| {
-            let is_truncated = removed.step(SHARED_WAIT_MAX) == Step::Truncated;
+            let is_truncated = removed.step(SHARED_WAIT_MAX, &mapped) == Step::Truncated;
             is_truncated.then(|| removed.file.metadata().unwrap().len())
         });
         let lengths = Vec::from_iter(lengths);
@@ -201,9 +215,11 @@ mod tests {
         // The tmpfs, because the temporary directory may itself be on overlayfs.
         run("mkdir layers merged; mount -t tmpfs tmpfs layers; cd layers; mkdir lower upper work
              mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work ../merged");
-        let (mut removed, _slice) = removed(&dir.path().join("merged"), map);
+        let mapped = Arc::default();
+        let (mut removed, _slice) = removed(&dir.path().join("merged"), |path| map(path, &mapped));
         run("umount --lazy merged layers");
-        assert_eq!(removed.step(SHARED_WAIT_MAX), Step::Finished);
+        assert!(mapped.contains(&removed.file.metadata().unwrap()));
+        assert_eq!(removed.step(SHARED_WAIT_MAX, &mapped), Step::Finished);
         assert_eq!(removed.file.metadata().unwrap().len(), LEN);
     }
 
@@ -211,11 +227,11 @@ mod tests {
     fn file_that_another_program_reads_or_has_linked_keeps_its_contents() {
         let dir = tempfile::tempdir().unwrap();
         let (mut open, reader) = removed(dir.path(), |path| File::open(path).unwrap());
-        assert_ne!(open.step(Duration::ZERO), Step::Truncated);
+        assert_ne!(open.step(Duration::ZERO, &MappedFiles::default()), Step::Truncated);
         assert_eq!(reader.metadata().unwrap().len(), LEN);
         let copy = dir.path().join("copy");
         let (mut linked, ()) = removed(dir.path(), |path| fs::hard_link(path, &copy).unwrap());
-        assert_eq!(linked.step(Duration::ZERO), Step::Finished);
+        assert_eq!(linked.step(Duration::ZERO, &MappedFiles::default()), Step::Finished);
         assert_eq!(fs::metadata(&copy).unwrap().len(), LEN);
     }
 
@@ -227,7 +243,7 @@ mod tests {
         std::os::unix::fs::symlink(&target, &link).unwrap();
         let reclaimer = Arc::<Reclaimer>::default();
         reclaimer.remove(&link).unwrap();
-        assert!(!reclaimer.0.lock().has_thread);
+        assert!(!reclaimer.queue.lock().has_thread);
         assert_eq!(fs::metadata(&target).unwrap().len(), LEN);
         assert_eq!(reclaimer.remove(&link).unwrap_err().kind(), io::ErrorKind::NotFound);
     }
@@ -236,9 +252,10 @@ mod tests {
     fn thread_exits_once_the_queue_is_empty() {
         let dir = tempfile::tempdir().unwrap();
         let files = [(); 2].map(|()| removed(dir.path(), |_| ()).0).into();
-        let reclaimer = Reclaimer(Mutex::new(Queue { files, bytes: 2 * LEN, has_thread: true }));
+        let queue = Mutex::new(Queue { files, bytes: 2 * LEN, has_thread: true });
+        let reclaimer = Reclaimer { queue, ..Reclaimer::default() };
         reclaimer.run();
-        let queue = reclaimer.0.lock();
+        let queue = reclaimer.queue.lock();
         assert_eq!((queue.files.len(), queue.bytes, queue.has_thread), (0, 0, false));
     }
 

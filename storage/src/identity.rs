@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::disk::Disk;
 use crate::error::{IoContext, StorageError};
-use crate::small_file::{read_small_file, write_small_file};
+use crate::small_file::{read_small_file, write_small_file_even_if_full};
 
 const MAGIC: [u8; 8] = *b"HWIDENT\0";
 const VERSION: u32 = 1;
@@ -49,7 +49,8 @@ impl Identity {
                 });
             }
         }
-        write_small_file(disk, &dir.join(FILE_NAME), MAGIC, VERSION, &self.encode())
+        // Every start writes it, and only a running node can free space.
+        write_small_file_even_if_full(disk, &dir.join(FILE_NAME), MAGIC, VERSION, &self.encode())
     }
 
     /// Encodes node ID, boot counter, and both strings with two-byte length prefixes.
@@ -151,6 +152,19 @@ mod tests {
         assert_eq!(Identity::load(&disk, dir).unwrap(), Some(identity()));
         disk.flip(&dir.join(FILE_NAME), 30, 1).unwrap();
         assert!(Identity::load(&disk, dir).unwrap_err().is_corrupt());
+    }
+
+    #[test]
+    fn boot_counter_is_stored_on_a_full_disk() {
+        let (disk, dir) = (SimDisk::new(1), Path::new(""));
+        identity().store(&disk, dir).unwrap();
+        disk.set_capacity(Some(disk.used_bytes()));
+        let restarted = Identity { boot_counter: 13, ..identity() };
+        restarted.store(&disk, dir).unwrap();
+        let longer = Identity { cluster_id: "c-10".to_owned(), ..identity() };
+        assert!(longer.store(&disk, dir).unwrap_err().is_disk_full());
+        disk.crash();
+        assert_eq!(Identity::load(&disk, dir).unwrap(), Some(restarted));
     }
 
     #[test]

@@ -16,6 +16,7 @@ use crate::error::{IoContext, StorageError};
 /// Header layout, in bytes: magic 8, version 4, body length 4, checksum 4 (of the preceding fields
 /// and the body).
 const HEADER_BYTES: usize = 20;
+const SECTOR_BYTES: u64 = 512;
 
 /// Atomically and durably replaces the file at `path` with `body` (less than 4 GiB). Leftovers of
 /// an interrupted write are overwritten.
@@ -27,6 +28,28 @@ pub fn write_small_file(
     body: &[u8],
 ) -> Result<(), StorageError> {
     StagedFile::write(disk, path, magic, version, body)?.store(disk)
+}
+
+/// Like [`write_small_file`], but needs no free space if the file exists with the same length, and
+/// fits in one sector. A power loss leaves a sector's old or new contents.
+pub(crate) fn write_small_file_even_if_full(
+    disk: &dyn Disk,
+    path: &Path,
+    magic: [u8; 8],
+    version: u32,
+    body: &[u8],
+) -> Result<(), StorageError> {
+    let full = match write_small_file(disk, path, magic, version, body) {
+        Err(error) if error.is_disk_full() => error,
+        outcome => return outcome,
+    };
+    let len = (HEADER_BYTES + body.len()) as u64;
+    let Some(file) = disk.open(path, 0).ok().filter(|it| it.len() == len && len <= SECTOR_BYTES)
+    else {
+        return Err(full);
+    };
+    file.write_at(0, &[&encode_header(magic, version, body)?, body]).io_context("write", path)?;
+    file.sync().io_context("sync", path)
 }
 
 /// A small file that is written under a temporary name and not yet synced. Staging lets many files
@@ -169,13 +192,11 @@ pub(crate) fn read_rebuildable_file(
     }
 }
 
-fn write_new_file(
-    disk: &dyn Disk,
-    path: &Path,
+fn encode_header(
     magic: [u8; 8],
     version: u32,
     body: &[u8],
-) -> Result<Arc<dyn DiskFile>, StorageError> {
+) -> Result<[u8; HEADER_BYTES], StorageError> {
     let body_len = u32::try_from(body.len()).map_err(|_| StorageError::PayloadTooLarge {
         bytes: body.len() as u64,
         bytes_max: u32::MAX,
@@ -186,6 +207,17 @@ fn write_new_file(
     header[12..16].copy_from_slice(&body_len.to_le_bytes());
     let crc = checksum(&header[..16], body);
     header[16..20].copy_from_slice(&crc.to_le_bytes());
+    Ok(header)
+}
+
+fn write_new_file(
+    disk: &dyn Disk,
+    path: &Path,
+    magic: [u8; 8],
+    version: u32,
+    body: &[u8],
+) -> Result<Arc<dyn DiskFile>, StorageError> {
+    let header = encode_header(magic, version, body)?;
     if disk.try_exists(path).io_context("look up", path)? {
         disk.remove_file(path).io_context("remove", path)?;
     }

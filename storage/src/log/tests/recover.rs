@@ -333,12 +333,13 @@ fn log_creation_can_be_retried_after_a_crash() {
 }
 
 #[test]
-fn opening_corrupt_files_never_panics() {
-    let mut random = 7_u64;
+fn corrupt_files_yield_the_written_entries_or_an_error() {
+    let (mut random, mut entries_read, mut errors) = (7_u64, 0, 0);
     for round in 0..400_u64 {
         let (sim, disk) = sim(round);
         let mut log = log_synced_twice(&disk);
         fill(&mut log, 2, 1);
+        let (written, durable) = (all(&log), log.durable_index());
         drop(log);
         let mut paths = files(&disk, "log");
         paths.extend(files(&disk, "index"));
@@ -348,13 +349,34 @@ fn opening_corrupt_files_never_panics() {
             let len = disk.open(path, 0).unwrap().len();
             let _ = sim.flip(path, (random >> 8) % len.min(900), (random >> 40).to_le_bytes()[0]);
         }
-        if let Ok((log, _)) = try_open(&disk, 0) {
-            let reader = log.reader();
-            let _ = reader.entries(log.first_index(), log.last_index() + 1, u64::MAX);
-            let _ = reader.read_offsets(0, u64::MAX, u64::MAX);
-            let _ = reader.entry_at_time(50, u64::MAX);
+        let log = match try_open(&disk, durable) {
+            Ok((log, _)) => log,
+            Err(error) => {
+                assert!(error.is_corrupt(), "round {round}: {error}");
+                continue;
+            }
+        };
+        assert!(log.first_index() == 1 && log.last_index() >= durable, "round {round}");
+        let (reader, kept) = (log.reader(), &written[..usize::try_from(log.last_index()).unwrap()]);
+        let at_time = reader.entry_at_time(50, u64::MAX).map(Vec::from_iter);
+        for (read, expected) in [
+            (reader.entries(1, log.last_index() + 1, u64::MAX), kept),
+            (reader.read_offsets(0, u64::MAX, u64::MAX), kept),
+            (at_time, &written[5..6]),
+        ] {
+            match read {
+                Ok(entries) => {
+                    assert_eq!(entries, expected, "round {round}");
+                    entries_read += entries.len();
+                }
+                Err(error) => {
+                    assert!(error.is_corrupt(), "round {round}: {error}");
+                    errors += 1;
+                }
+            }
         }
     }
+    assert!(entries_read > 0 && errors > 0, "{entries_read} entries, {errors} errors");
 }
 
 #[test]

@@ -159,12 +159,8 @@ impl Node {
                 }
             }
         }
-        // Create replicas only when caught up. A lagging node may see deleted topics whose
-        // tombstones have already expired, and would never delete the replicas that it created for
-        // them.
-        if self.is_caught_up() {
-            self.create(missing);
-        }
+        missing.retain(|(new, _)| may_create(self, new));
+        self.create(missing);
         topics.iter().for_each(|topic| self.configure_replicas(metadata, topic));
         topics.iter().flat_map(|topic| &topic.partitions).all(|partition| {
             let Some(assigned) = partition.assigned_to(self.id()) else { return true };
@@ -336,10 +332,10 @@ impl Node {
         let Some(replica) = partition.assigned_to(self.id()) else { return Ok(()) };
         let settings = partition_settings(&metadata, topic);
         match self.open_or_missing(topic, number, partition, replica, settings)? {
-            None => Ok(()),
-            Some(new) => self
+            Some(new) if may_create(self, &new) => self
                 .engine()
                 .create_partition(new, metadata.epoch_floors.initial_epoch(&topic.name)),
+            _ => Ok(()),
         }
     }
 
@@ -419,6 +415,15 @@ impl Node {
         }
         removed
     }
+}
+
+/// Whether current metadata assigns this replica to the node. Earlier metadata can name one that has
+/// voted from a lost directory, or one of a deleted topic whose tombstone has expired.
+fn may_create(node: &Node, new: &NewReplica) -> bool {
+    // In this order, because the node may catch up in between.
+    node.is_caught_up()
+        && node.metadata().topics.partition(new.group).and_then(|it| it.assigned_to(node.id()))
+            == Some(new.replica)
 }
 
 /// Whether a replica's data may be deleted. If its partition exists, this exact replica must have

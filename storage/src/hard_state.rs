@@ -5,6 +5,7 @@
 //! preallocated, so a full disk cannot block an election. The journal also records how far each
 //! replica's log was durable.
 
+mod runs;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::disk::{Disk, DiskFile, Witness};
 use crate::error::{IoContext, StorageError};
 use crate::log::DurablePosition;
+pub use runs::{Run, Runs};
 pub use stored::{LogMark, StoredHardStates};
 
 const FILE_NAMES: [&str; 2] = ["hard-state-a.journal", "hard-state-b.journal"];
@@ -245,14 +247,17 @@ impl HardStateJournal {
 
     /// Removes a Raft group; not yet durable.
     pub fn remove(&mut self, group: u64) -> Result<(), StorageError> {
-        let unmarked = Some(group | UNMARKED_BITS).filter(|key| self.states.contains_key(key));
-        let keys = [group, group | DURABLE_POSITION_BIT].into_iter().chain(unmarked);
-        let tombstones: Vec<_> = keys.map(|key| (key, HardState::default())).collect();
-        if tombstones.iter().all(|(key, _)| !self.states.contains_key(key)) {
+        self.remove_keys(vec![group, group | DURABLE_POSITION_BIT, group | UNMARKED_BITS])
+    }
+
+    fn remove_keys(&mut self, mut keys: Vec<u64>) -> Result<(), StorageError> {
+        keys.retain(|key| self.states.contains_key(key));
+        if keys.is_empty() {
             return Ok(());
         }
+        let tombstones: Vec<_> = keys.iter().map(|key| (*key, HardState::default())).collect();
         self.write(RecordKind::Remove, &tombstones)?;
-        for (key, _) in tombstones {
+        for key in keys {
             self.states.remove(&key);
         }
         Ok(())

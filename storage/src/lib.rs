@@ -28,7 +28,7 @@ pub use disk::{
 pub use error::StorageError;
 pub use hard_state::{HardState, HardStateJournal, JournalSyncPoint, ReplicaProgress, SavedState};
 #[doc(hidden)]
-pub use hard_state::{LogMark, StoredHardStates};
+pub use hard_state::{LogMark, Run, Runs, StoredHardStates};
 pub use identity::{DirLock, Identity};
 pub use log::{
     Compacted, CompactedManifest, CompactedReader, CompactedReceiver, CompactedSegment,

@@ -53,6 +53,7 @@ mod remote_scrub;
 mod repair;
 mod replication;
 mod restore;
+mod restored_directories;
 mod revocation;
 mod rolling_replacement;
 mod schema_validation;

@@ -158,8 +158,9 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     let mut config = prost_build::Config::new();
     config.bytes(["."]).btree_map(["."]).out_dir(&out).service_generator(Box::new(stubs.clone()));
     config.type_attribute(NON_EXHAUSTIVE_PACKAGE, "#[non_exhaustive]");
-    // Few batches have a status, and all of them are moved on the replication path.
+    // Few batches have these, and all of them are moved on the replication path.
     config.boxed(".highwater.internal.v1.PeerBatch.status");
+    config.boxed(".highwater.internal.v1.PeerBatch.run");
     for name in NON_EXHAUSTIVE {
         config.type_attribute(format!(".highwater.v1.{name}"), "#[non_exhaustive]");
     }

@@ -139,6 +139,7 @@ fn commands() -> Vec<(&'static str, MetadataCommand)> {
         version: "0.1.0".into(),
         rack: "r1".into(),
         feature_level: 1,
+        is_restored: false,
     };
     let reassign = ReassignPartition {
         group_id: 5,

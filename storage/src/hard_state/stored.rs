@@ -1,5 +1,6 @@
 //! The hard-state journal as a start finds it, and the marks on replicas that may lack entries.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -103,37 +104,9 @@ impl StoredHardStates {
         groups: impl IntoIterator<Item = u64>,
         mark: LogMark,
     ) -> Result<Self, StorageError> {
-        groups.into_iter().for_each(|group| self.apply(group, mark));
+        groups.into_iter().for_each(|group| apply_mark(&mut self.newest.states, group, mark));
         let journal = self.open(disk)?;
         Self::read(disk, &journal.dir)
-    }
-
-    fn apply(&mut self, group: u64, mark: LogMark) {
-        let before = saved(&self.newest.states, group);
-        let states = &mut self.newest.states;
-        let (commit, position) = match mark {
-            LogMark::Incomplete => {
-                states.remove(&(group | UNMARKED_BITS));
-                (DurablePosition::UNKNOWN.index, DurablePosition::UNKNOWN)
-            }
-            LogMark::AwaitingAppends if before.is_incomplete() => return,
-            LogMark::AwaitingAppends => {
-                let (term, commit) = before.promised.map_or((0, 0), |it| (it.sequence, it.index));
-                let vote = before.state.map_or(0, |state| state.commit);
-                states.insert(group | UNMARKED_BITS, HardState { term, vote, commit });
-                (DurablePosition::UNKNOWN.index, DurablePosition::UNKNOWN)
-            }
-            LogMark::Replayed => match states.remove(&(group | UNMARKED_BITS)) {
-                Some(HardState { term, vote, commit }) if before.is_incomplete() => {
-                    (vote, DurablePosition { sequence: term, index: commit })
-                }
-                _ => return,
-            },
-        };
-        // The first release ignores durable positions, but not the commit index.
-        states.entry(group).or_default().commit = commit;
-        let position = HardState { term: position.sequence, vote: 0, commit: position.index };
-        states.insert(group | DURABLE_POSITION_BIT, position);
     }
 
     /// Opens the journal, which must not have changed since it was read. Creates it if it is new.
@@ -168,6 +141,49 @@ impl StoredHardStates {
         }
         Ok(journal)
     }
+}
+
+impl HardStateJournal {
+    /// Gives every known log, and those of `others`, a [`LogMark::Incomplete`]; not yet durable.
+    #[doc(hidden)]
+    pub fn mark_all_incomplete(&mut self, others: Vec<u64>) -> Result<(), StorageError> {
+        let mut marked = self.states.clone();
+        for group in groups(&self.states).chain(others) {
+            apply_mark(&mut marked, group, LogMark::Incomplete);
+        }
+        // First, so that no replay of kept appends can undo a mark that is durable.
+        self.remove_keys(
+            self.states.keys().copied().filter(|it| !marked.contains_key(it)).collect(),
+        )?;
+        self.put(&Vec::from_iter(marked))
+    }
+}
+
+fn apply_mark(states: &mut BTreeMap<u64, HardState>, group: u64, mark: LogMark) {
+    let before = saved(states, group);
+    let (commit, position) = match mark {
+        LogMark::Incomplete => {
+            states.remove(&(group | UNMARKED_BITS));
+            (DurablePosition::UNKNOWN.index, DurablePosition::UNKNOWN)
+        }
+        LogMark::AwaitingAppends if before.is_incomplete() => return,
+        LogMark::AwaitingAppends => {
+            let (term, commit) = before.promised.map_or((0, 0), |it| (it.sequence, it.index));
+            let vote = before.state.map_or(0, |state| state.commit);
+            states.insert(group | UNMARKED_BITS, HardState { term, vote, commit });
+            (DurablePosition::UNKNOWN.index, DurablePosition::UNKNOWN)
+        }
+        LogMark::Replayed => match states.remove(&(group | UNMARKED_BITS)) {
+            Some(HardState { term, vote, commit }) if before.is_incomplete() => {
+                (vote, DurablePosition { sequence: term, index: commit })
+            }
+            _ => return,
+        },
+    };
+    // The first release ignores durable positions, but not the commit index.
+    states.entry(group).or_default().commit = commit;
+    let position = HardState { term: position.sequence, vote: 0, commit: position.index };
+    states.insert(group | DURABLE_POSITION_BIT, position);
 }
 
 fn live_file(generations: [u64; 2]) -> usize {

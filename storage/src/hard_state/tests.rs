@@ -267,3 +267,24 @@ fn opening_corrupt_files_never_panics_or_returns_a_wrong_state() {
         }
     }
 }
+
+#[test]
+fn runs_and_marks_survive_a_crash_and_are_no_raft_groups() {
+    let (sim, disk) = sim(1);
+    let (mut journal, _) = open(&disk);
+    journal.put(&[(1, state(1))]).unwrap();
+    let run = |boot_counter| Run { boot_counter, id: u64::MAX, progress: 3 };
+    let last_key = (1 << Runs::KEY_BITS) - 1;
+    let peers = [(0, run(4)), (last_key, run(5))].into();
+    journal.put_runs(&Runs { own: vec![run(1), run(2)], peers, ..Runs::default() }).unwrap();
+    journal.mark_all_incomplete(vec![2]).unwrap();
+    let peers = [(last_key, run(6))].into();
+    let runs = Runs { own: vec![run(last_key)], floor: 7, is_restored: true, peers };
+    journal.put_runs(&runs).unwrap();
+    journal.check_invariants();
+    journal.sync_point().sync().unwrap();
+    sim.crash();
+    let (journal, states) = open(&disk);
+    assert_eq!((journal.runs(), Vec::from_iter(states.into_keys())), (runs, vec![1, 2]));
+    assert!(journal.saved(1).is_incomplete() && journal.saved(2).is_incomplete());
+}

@@ -96,7 +96,7 @@ impl DurableFloor {
     ) -> Result<u64, StorageError> {
         let Some(promised) = self.promised else { return Ok(self.committed) };
         if promised == DurablePosition::UNKNOWN {
-            let detail = "it may lack acknowledged events, because the node started without its files, without a journal (appends-*.journal, hard-state-*.journal) or with an old copy of one. Put back files that were moved away, and restart the node. Otherwise, if no other node has a complete copy, run 'broker-cli cluster recover --metadata', then '--all'";
+            let detail = "it may lack acknowledged events, because the node started without its files, without a journal (appends-*.journal, hard-state-*.journal), or with an old copy of a journal or of its data directory. Put back files that were moved away, and restart the node. Otherwise, unless the other nodes rebuild it, run 'broker-cli cluster recover --all'";
             return Err(StorageError::corrupt(dir, 0, detail));
         }
         let (mut newest, mut is_invalidated) = (0, false);

@@ -28,6 +28,10 @@ impl Node {
         if hello.to_node_id != self.id() {
             return reject(format!("this is node {}, not {}", self.id(), hello.to_node_id));
         }
+        hello.receiver_run.iter().for_each(|remembered| inner.runs.check(remembered));
+        if inner.runs.has_gone_back() {
+            return reject(format!("the data directory of node {} is an old copy", self.id()));
+        }
         let metadata = self.metadata();
         if metadata.removed_nodes.contains(&hello.node_id) {
             return reject(removed_message(hello.node_id));
@@ -46,10 +50,11 @@ impl Node {
             let (level, cluster) = (hello.feature_level, metadata.feature_level);
             return reject(too_old_message(hello.node_id, &hello.version, level, cluster));
         }
-        if let Err(seen) = inner.peers.record_boot_counter(&known, hello.boot_counter) {
+        // An older version does not check `receiver_run`.
+        if hello.boot_counter < known.boot_counter {
             return reject(format!(
-                "the data directory of node {} is an old copy: its boot counter is {}, but {seen} was already seen",
-                hello.node_id, hello.boot_counter
+                "the data directory of node {} is an old copy: its boot counter is {}, but {} was already seen",
+                hello.node_id, hello.boot_counter, known.boot_counter
             ));
         }
         self.learn_fences(&hello.fences);
@@ -83,6 +88,7 @@ impl PeerEvents for Node {
     fn own_hello(&self, to: NodeId) -> PeerHello {
         let identity = self.inner.membership.identity();
         let TimeReport { clock_ms, cluster_time_ms } = self.inner.cluster_clock.report();
+        let receiver = self.inner.addresses.nodes(&self.metadata()).remove(&to);
         PeerHello {
             cluster_id: identity.cluster_id.clone(),
             node_id: self.id(),
@@ -94,6 +100,7 @@ impl PeerEvents for Node {
             fences: self.inner.fences.all(),
             clock_ms,
             cluster_time_ms,
+            receiver_run: receiver.and_then(|node| self.inner.runs.report_of(&node.incarnation)),
         }
     }
 
@@ -106,6 +113,10 @@ impl PeerEvents for Node {
 
     fn deliver(&self, from: NodeId, mut batch: PeerBatch) {
         self.inner.peers.record_message(from);
+        if self.inner.runs.has_gone_back() {
+            return;
+        }
+        batch.run.iter().for_each(|report| self.inner.runs.record(report));
         self.learn_fences(&batch.fences);
         self.inner.fences.filter(&mut batch);
         self.learn_announcements(from, &batch);

@@ -24,6 +24,8 @@ use super::membership::bootstrap::{self, BootstrapOutcome, Bootstrapper};
 use super::membership::identity::{IdentityError, open_identity};
 use super::membership::joined::JoinRecord;
 use super::membership::rollback_timer::{FINALIZE_AFTER_MS, RollbackTimer};
+use super::membership::run_keeper::RunKeeper;
+use super::membership::runs::RunHistory;
 use super::metadata::{Metadata, MetadataMachine, STALE_DIRECTORY_REASON, too_old_message};
 use super::node::{Inner, Node};
 use super::options::{BalancePolicy, NodeConfig, NodeDeps, NodeExtensions, StartError};
@@ -41,6 +43,7 @@ use super::view::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::view::metadata_client::MetadataClient;
 use super::view::shared_view::SharedView;
 use super::{METADATA_GROUP, NodeId};
+use crate::env::random_seed;
 use crate::error::BrokerError;
 use crate::replica::engine::workers_for;
 use crate::replica::{
@@ -117,7 +120,7 @@ impl Node {
             }
             outcome => outcome,
         };
-        let identity = identity.map_err(|error| error.into_start_error(&failed))?;
+        let mut identity = identity.map_err(|error| error.into_start_error(&failed))?;
         let id = identity.node_id;
         let own = FoundingMember {
             node_id: id,
@@ -155,9 +158,13 @@ impl Node {
         engine.workers = extensions.workers.unwrap_or(engine.workers);
         deps.streams.set_streams_per_peer(engine.workers);
         let engine = Engine::start_with(engine, Arc::clone(&cluster_clock)).map_err(failed)?;
+        let (stored, counter) = (engine.stored_runs(), identity.boot_counter);
+        let runs = RunHistory::begin(&identity.incarnation, stored, counter, random_seed());
+        identity.boot_counter = runs.report().boot_counter;
         let directory = (Arc::clone(&deps.disk), config.data_dir.clone(), lock);
         let inner = Inner {
             membership: Membership::new(directory, identity, bootstrapper, joined),
+            runs,
             metadata: MetadataClient::default(),
             confirmation: Confirmation::new(confirmation),
             replicas: LocalReplicas::new(engine, Arc::clone(&deps.clock)),
@@ -361,11 +368,10 @@ impl Node {
     /// Bootstraps or joins until this node is a member, then registers its start.
     async fn join_loop(self, is_restart: bool) {
         let work = async {
+            let mut keeper = RunKeeper::new(&self);
             if is_restart {
                 self.query_all_nodes().await;
-                if let Some(why) = self.stale_copy_error() {
-                    return self.fail_stale_copy(&why).await;
-                }
+                keeper.resolve().await;
                 // Admits Raft traffic.
                 self.inner.fences.set_checked();
             }
@@ -373,8 +379,11 @@ impl Node {
                 self.bootstrap_round().await;
                 tokio::time::sleep(BOOTSTRAP_INTERVAL).await;
             }
-            self.register().await;
-            futures::join!(self.wait_for_replicas(is_restart), self.watch_membership());
+            let take_part = async {
+                self.register().await;
+                futures::join!(self.wait_for_replicas(is_restart), self.watch_membership());
+            };
+            futures::join!(take_part, keeper.run());
         };
         tokio::select! {
             () = work => {}
@@ -452,9 +461,15 @@ impl Node {
     /// Registers this start and the node's addresses with the metadata group.
     pub(super) async fn register(&self) {
         loop {
+            let (runs, boot_counter) = (&self.inner.runs, self.inner.runs.report().boot_counter);
             let command = self.node_started_command();
             match self.propose_command(command.clone()).await {
+                // The directory was found to be an old copy meanwhile.
+                Ok(_) if runs.has_gone_back() || runs.report().boot_counter != boot_counter => {
+                    tokio::time::sleep(BOOTSTRAP_INTERVAL).await;
+                }
                 Ok(_) => {
+                    runs.set_replaced(boot_counter);
                     self.inner.membership.set_registered(true);
                     // Missing replicas may be created from now on.
                     self.inner.replicas.reopened.notify_one();
@@ -469,9 +484,11 @@ impl Node {
                     // First, because the leader may have joined while this node was down.
                     let peers = self.search(0).await;
                     if let Some(outcome) = self.fetch_leader_rejection(&command).await {
-                        return self.fail_rejected(&outcome).await;
+                        return self.fail_rejected(&outcome);
                     }
-                    if let BrokerError::InvalidArgument { .. } = error {
+                    let is_same_run =
+                        !runs.has_gone_back() && runs.report().boot_counter == boot_counter;
+                    if is_same_run && matches!(error, BrokerError::InvalidArgument { .. }) {
                         return self.fail_data_dir_mismatch(&format!(
                             "the cluster rejected this node: {error}"
                         ));
@@ -487,11 +504,13 @@ impl Node {
 
     /// Builds the `NodeStarted` command for this start.
     pub(super) fn node_started_command(&self) -> MetadataCommand {
-        let identity = self.inner.membership.identity();
+        // The counter first: a restored run's command must never lack the flag.
+        let boot_counter = self.inner.runs.report().boot_counter;
         commands::command(Command::NodeStarted(NodeStarted {
             node_id: self.id(),
-            incarnation: identity.incarnation,
-            boot_counter: identity.boot_counter,
+            incarnation: self.inner.membership.identity().incarnation,
+            boot_counter,
+            is_restored: self.inner.runs.is_restored(),
             internal_address: self.inner.config.internal_advertise.clone(),
             listeners: listeners(&self.inner.config),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -501,7 +520,8 @@ impl Node {
     }
 
     /// Sends `command` to every other node, and returns the leader's rejection, if any. The leader
-    /// is unknown here while other nodes reject this node's streams.
+    /// is unknown here while other nodes reject this node's streams. An old copy is left to the
+    /// [`RunKeeper`], which learns the same from every peer.
     pub(super) async fn fetch_leader_rejection(
         &self,
         command: &MetadataCommand,
@@ -510,7 +530,7 @@ impl Node {
             let request = ProposeMetadataRequest { command: Some(command.clone()) };
             match self.inner.deps.calls.propose_metadata(&address, request).await {
                 Ok(ProposeMetadataResponse { outcome }) => {
-                    outcome.filter(|outcome| !outcome.reason.is_empty())
+                    outcome.filter(|it| !["", STALE_DIRECTORY_REASON].contains(&it.reason.as_str()))
                 }
                 Err(_) => None,
             }
@@ -521,13 +541,11 @@ impl Node {
     }
 
     /// Fails the node because the metadata group rejected this start.
-    pub(super) async fn fail_rejected(&self, outcome: &MetadataOutcome) {
-        let why = format!("the cluster rejected this node: {}", outcome.message);
-        if outcome.reason == STALE_DIRECTORY_REASON {
-            self.fail_stale_copy(&why).await;
-        } else {
-            self.fail_data_dir_mismatch(&why);
-        }
+    pub(super) fn fail_rejected(&self, outcome: &MetadataOutcome) {
+        self.fail_data_dir_mismatch(&format!(
+            "the cluster rejected this node: {}",
+            outcome.message
+        ));
     }
 
     /// Fails the node because its data directory does not match the cluster.
@@ -628,9 +646,9 @@ impl Node {
                 *ticks = now;
             }
             let is_alive = workers.iter().all(|(_, stalled)| *stalled <= stalled_pings_max);
-            let boots = self.inner.membership.identity().boot_counter;
-            let beat = if is_alive { boots } else { 0 };
-            self.broadcast(&PeerBatch { beat, ..PeerBatch::default() });
+            let run = self.inner.runs.report();
+            let beat = if is_alive { run.boot_counter } else { 0 };
+            self.broadcast(&PeerBatch { beat, run: Some(Box::new(run)), ..PeerBatch::default() });
             since_announcement += interval;
             if since_announcement >= ANNOUNCE_INTERVAL {
                 since_announcement = Duration::ZERO;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use highwater_storage::StorageError;
 use litemap::LiteMap;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -19,7 +20,7 @@ use super::{GroupId, NodeId};
 use crate::env::Clock;
 use crate::locks::{Rank, RankedLock};
 use crate::open_files::FileDemand;
-use crate::replica::{Engine, ReplicaError};
+use crate::replica::{Engine, Quarantine, ReplicaError};
 
 /// Minimum interval between replacements of a replica, so that a failing disk is not refilled
 /// repeatedly.
@@ -78,6 +79,24 @@ impl LocalReplicas {
     pub(super) fn mark_failed(&self, group: GroupId, error: &ReplicaError) {
         tracing::error!(group, %error, "replica out of service");
         self.mark_out_of_service(group, OutOfService::new(error));
+    }
+
+    /// Takes the replicas of a directory that has gone back out of service for good. Their repairs
+    /// then find them incomplete, and request replacements.
+    pub(super) async fn mark_incomplete(&self, groups: &[GroupId]) -> Result<(), StorageError> {
+        let mark = |is_damage| {
+            let why = "the node's data directory is an old copy".to_owned();
+            let quarantine = Quarantine { why, is_damage };
+            let state = OutOfService { quarantine, is_transient: false, repair: String::new() };
+            self.out_of_service.lock().extend(groups.iter().map(|group| (*group, state.clone())));
+        };
+        // Keeps the reconciler from opening them again, and repairs from starting too early.
+        mark(false);
+        self.engine.mark_incomplete(groups).await?;
+        // The limit on replacements is meant for a failing disk.
+        self.replaced_at.lock().clear();
+        mark(true);
+        Ok(())
     }
 
     /// Clears the mark of a replica that is back in service or removed.

@@ -12,7 +12,8 @@ pub(super) mod joining;
 pub(super) mod majority;
 pub(super) mod quorum;
 pub(super) mod rollback_timer;
-mod stale_copy;
+pub(super) mod run_keeper;
+pub(super) mod runs;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -108,10 +109,10 @@ impl Membership {
         Ok(true)
     }
 
-    /// Resets the boot counter on disk to 0.
-    pub(super) fn reset_boot_counter(&self) -> Result<(), StorageError> {
-        let reset = Identity { boot_counter: 0, ..self.identity() };
-        reset.store(&*self.disk, &self.data_dir)
+    /// Replaces the boot counter, in memory even if that cannot be stored.
+    pub(super) fn set_boot_counter(&self, boot_counter: u64) -> Result<(), StorageError> {
+        self.identity.lock().boot_counter = boot_counter;
+        self.identity().store(&*self.disk, &self.data_dir)
     }
 
     /// Returns the human-readable reason why the node is not a member yet.

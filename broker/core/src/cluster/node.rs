@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
 use super::membership::rollback_timer::RollbackTimer;
+use super::membership::runs::RunHistory;
 use super::metadata::Metadata;
 use super::options::{BalancePolicy, NodeConfig, NodeDeps};
 use super::peers::Peers;
@@ -46,6 +47,7 @@ pub(super) struct Inner {
     pub(super) rollback_timer: RollbackTimer,
     pub(super) internal_replication_factor: u32,
     pub(super) membership: Membership,
+    pub(super) runs: RunHistory,
     pub(super) metadata: MetadataClient,
     pub(super) confirmation: Confirmation,
     pub(super) replicas: LocalReplicas,
@@ -455,7 +457,7 @@ impl Node {
         if !cluster_id.is_empty() && request.cluster_id == cluster_id {
             self.record_member_address(request.member.as_ref(), request.boot_counter);
         }
-        let metadata = self.metadata();
+        let (metadata, caller) = (self.metadata(), request.member.as_ref());
         let nodes = self.inner.addresses.nodes(&metadata).into_iter().map(|(_, node)| node);
         internal::GetFoundingStateResponse {
             cluster_id,
@@ -469,10 +471,11 @@ impl Node {
             feature_level: self.inner.deps.feature_level,
             nodes: nodes.collect(),
             metadata_index: metadata.applied_index,
-            boot_counter: self.reported_boot_counter(),
+            boot_counter: self.inner.runs.report().boot_counter,
             founders: bootstrapper.seed_incarnations(),
             clean_index: self.inner.replicas.clean_index(),
             fences: self.inner.fences.all(),
+            caller_run: caller.and_then(|caller| self.inner.runs.report_of(&caller.incarnation)),
         }
     }
 

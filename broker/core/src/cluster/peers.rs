@@ -1,5 +1,4 @@
-//! Tracks each peer's liveness, boot counter and feature level. Peer addresses are in the
-//! `addresses` module.
+//! Tracks each peer's liveness and feature level. Peer addresses are in the `addresses` module.
 
 pub(super) mod addresses;
 pub(super) mod foreign_clusters;
@@ -15,7 +14,6 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_wire::internal::NodeImage;
 use litemap::LiteMap;
 use parking_lot::Mutex;
 
@@ -28,8 +26,6 @@ pub(super) struct Peers {
     started_at: Duration,
     /// Monotonic time of each peer's last message.
     last_seen: Mutex<LiteMap<NodeId, Duration>>,
-    /// Each peer's incarnation, and its highest boot counter seen by this process.
-    boot_counters: Mutex<HashMap<NodeId, (String, u64)>>,
     /// The feature level in each peer's last handshake.
     levels: Mutex<HashMap<NodeId, u32>>,
     /// Peers whose stream has broken since their last handshake.
@@ -42,7 +38,6 @@ impl Peers {
             started_at: clock.monotonic(),
             clock,
             last_seen: Mutex::default(),
-            boot_counters: Mutex::default(),
             levels: Mutex::default(),
             disconnected: Mutex::default(),
         }
@@ -83,28 +78,6 @@ impl Peers {
         self.disconnected.lock().contains(&node)
     }
 
-    /// Records a node's boot counter. Returns `Err(highest_seen)` if the counter went down, which
-    /// means that the node started from a stale copy of its data directory.
-    pub(super) fn record_boot_counter(
-        &self,
-        known: &NodeImage,
-        boot_counter: u64,
-    ) -> Result<(), u64> {
-        let mut boot_counters = self.boot_counters.lock();
-        let (incarnation, seen) = boot_counters.entry(known.id).or_default();
-        if *incarnation != known.incarnation {
-            // A new data directory replaced a lost one, so its boot counter restarts at 1.
-            incarnation.clone_from(&known.incarnation);
-            *seen = 0;
-        }
-        *seen = (*seen).max(known.boot_counter);
-        if boot_counter < *seen {
-            return Err(*seen);
-        }
-        *seen = boot_counter;
-        Ok(())
-    }
-
     /// Records the feature level that a node reported.
     pub(super) fn record_level(&self, node: NodeId, feature_level: u32) {
         self.levels.lock().insert(node, feature_level);
@@ -120,34 +93,6 @@ impl Peers {
 mod tests {
     use super::*;
     use crate::env::SystemClock;
-
-    #[test]
-    fn stale_directory_copy_is_rejected_and_new_directory_resets_boot_counter() {
-        let peers = Peers::new(Arc::new(SystemClock::new()));
-        let node = |incarnation: &str, boot_counter| NodeImage {
-            id: 2,
-            incarnation: incarnation.into(),
-            boot_counter,
-            ..NodeImage::default()
-        };
-        assert_eq!(peers.record_boot_counter(&node("a", 3), 5), Ok(()));
-        assert_eq!(
-            peers.record_boot_counter(&node("a", 3), 4),
-            Err(5),
-            "below the counter seen locally"
-        );
-        assert_eq!(
-            peers.record_boot_counter(&node("a", 7), 6),
-            Err(7),
-            "below the counter in the metadata"
-        );
-        assert_eq!(peers.record_boot_counter(&node("b", 1), 1), Ok(()));
-        assert_eq!(
-            peers.record_boot_counter(&node("b", 1), 1),
-            Ok(()),
-            "a reconnect repeats the counter"
-        );
-    }
 
     #[test]
     fn unseen_peer_is_not_alive_and_has_level_zero() {

@@ -217,7 +217,7 @@ impl Node {
         let (own, responses) = futures::join!(self.get_copies(lost.group), join_all(requests));
         let (mut found, mut histories) = (v1::RecoverResponse::default(), BTreeMap::new());
         for (node, response) in [(self.id(), Some(own))].into_iter().chain(responses) {
-            match response {
+            match response.filter(|response| !response.awaits_replacement) {
                 Some(response) => {
                     found.copies.extend(response.copies);
                     histories.extend(response.history.map(|history| (node, history)));
@@ -241,6 +241,10 @@ impl Node {
     /// Handles `NodeService.GetCopies`.
     #[doc(hidden)]
     pub async fn get_copies(&self, group: GroupId) -> GetCopiesResponse {
+        let runs = &self.inner.runs;
+        if group != METADATA_GROUP && (runs.has_gone_back() || runs.is_restored()) {
+            return GetCopiesResponse { awaits_replacement: true, ..GetCopiesResponse::default() };
+        }
         let engine = self.engine().clone();
         let inspect = move || {
             let copies = engine.copies(group)?;
@@ -253,7 +257,7 @@ impl Node {
             Err(error) => {
                 let damage = error.to_string();
                 let copy = v1::ReplicaCopy { node_id: self.id(), damage, ..Default::default() };
-                return GetCopiesResponse { copies: vec![copy], history: None };
+                return GetCopiesResponse { copies: vec![copy], ..GetCopiesResponse::default() };
             }
         };
         let is_damaged = self.inner.replicas.damaged().contains(&group);
@@ -269,7 +273,7 @@ impl Node {
             is_set_aside: copy.set_aside.is_some() || copy.is_incomplete || is_damaged,
             damage: copy.damage.unwrap_or_default(),
         });
-        GetCopiesResponse { copies: reported.collect(), history }
+        GetCopiesResponse { copies: reported.collect(), history, awaits_replacement: false }
     }
 
     /// Fails while the group has a leader or could elect one, since no data needs to be given up

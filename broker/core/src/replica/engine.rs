@@ -156,7 +156,7 @@ pub(super) struct Inner {
     logger: slog::Logger,
     /// The disk that all replicas use.
     appends: JournaledDisk,
-    file_tasks: FileTasks,
+    pub(super) file_tasks: FileTasks,
     file_threads: Mutex<Vec<JoinHandle<()>>>,
     scrubber: BackgroundThread,
     compactor: BackgroundThread,
@@ -617,6 +617,11 @@ impl Engine {
     /// Returns, for each worker, a number that identifies the sync that it is running.
     pub(crate) fn running_syncs(&self) -> impl Iterator<Item = Option<u64>> {
         self.inner.workers.iter().map(|worker| worker.syncer.running())
+    }
+
+    /// Returns a number that rises with every vote and every append.
+    pub(crate) fn syncs_begun(&self) -> u64 {
+        self.inner.workers.iter().map(|worker| worker.syncer.begun()).sum()
     }
 
     /// Reports that messages to `node` are not being delivered.

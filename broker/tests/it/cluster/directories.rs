@@ -1,9 +1,8 @@
-//! Startup on a wrong, stale or damaged data directory. If the directory is unusable, the process
-//! exits with the right code and message. A replica that lost events waits for a replica that has
-//! them.
+//! Startup on a wrong or damaged data directory. If the directory is unusable, the process exits
+//! with the right code and message. A replica that lost events waits for a replica that has them.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -125,67 +124,6 @@ async fn directory_of_another_cluster_exits_with_2_and_names_both_clusters() {
     assert!(logged.contains(&cluster) && logged.contains(&other), "{logged}");
     // The cluster is unaffected and accepts its own node again.
     nodes.clients(0).publish("orders", 0, &["x"]).await;
-    nodes.run_all().await;
-}
-
-fn copy_into(parent: &Path, data_dir: &Path) -> PathBuf {
-    let copy = parent.join("data");
-    assert!(Command::new("cp").arg("-a").arg(data_dir).arg(&copy).status().unwrap().success());
-    copy
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn directory_whose_copy_has_run_once_exits_before_it_votes() {
-    let mut nodes = Nodes::start(|_| {}).await;
-    nodes.clients(0).create_topic("orders", 1).await;
-    nodes.wait_for_replicas("orders").await;
-    nodes.stop_all().await;
-    let original = nodes.config(1).node.data_dir.clone();
-    let parent = tempfile::tempdir().unwrap();
-    let copy = copy_into(parent.path(), &original);
-    // Only the first node and the copy have this event, and know of the copy's start.
-    nodes.config(1).node.data_dir = copy.clone();
-    nodes.run(0).await;
-    nodes.run_until_ready(1).await;
-    nodes.clients(0).publish("orders", 0, &["x"]).await;
-    nodes.stop(1).await;
-    nodes.config(1).node.data_dir = original;
-    nodes.run(2).await;
-    // A supervisor's restarts must not make the original acceptable.
-    for _ in 0..3 {
-        nodes.run(1).await;
-        let why = soon("the node exiting", nodes.broker(1).wait_fatal()).await;
-        assert!(why.contains("has since run on another copy"), "{why}");
-        assert!(nodes.broker(1).node().is_misconfigured());
-        nodes.stop(1).await;
-    }
-    nodes.config(1).node.data_dir = copy;
-    nodes.run_all().await;
-    assert_eq!(nodes.fetch_all(2, "orders").await.len(), 1);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn stale_copy_of_a_directory_is_rejected_while_the_others_serve() {
-    let mut nodes = Nodes::start(|_| {}).await;
-    nodes.clients(0).create_topic("orders", 1).await;
-    nodes.stop(2).await;
-    let current = nodes.config(2).node.data_dir.clone();
-    let old = tempfile::tempdir().unwrap();
-    let copy = copy_into(old.path(), &current);
-    // After the copy, the cluster records further starts of the node and one more batch.
-    nodes.run_all().await;
-    nodes.clients(0).publish("orders", 0, &["x"]).await;
-    nodes.stop(2).await;
-    nodes.run_all().await;
-    nodes.stop(2).await;
-    nodes.config(2).node.data_dir = copy;
-    nodes.run(2).await;
-    let why = soon("the node exiting", nodes.broker(2).wait_fatal()).await;
-    assert!(why.contains("node.data_dir") && why.contains("old copy"), "{why}");
-    assert!(nodes.broker(2).node().is_misconfigured());
-    nodes.stop(2).await;
-    nodes.clients(0).publish("orders", 0, &["y"]).await;
-    nodes.config(2).node.data_dir = current;
     nodes.run_all().await;
 }
 

@@ -1,9 +1,8 @@
-//! Fault tests with one process per node, so that replicas share no state: corruption, lost and
-//! stale directories, retries across a kill, and retention.
+//! Fault tests with one process per node, so that replicas share no state: corruption, lost
+//! directories, retries across a kill, and retention.
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::process::Command;
 
 use futures::StreamExt;
 use highwater_client::{Client, ConsumeError, Events, FetchOptions, NewTopic, Start};
@@ -61,34 +60,15 @@ async fn corruption_found_at_startup_or_by_the_scrubber_is_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wiped_node_waits_for_add_node_and_stale_copy_exits() {
+async fn wiped_node_waits_for_add_node() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     create_in_small_segments(&client).await;
     publish_large(&client, TOPIC, 4).await;
     let before = read_all(&client, TOPIC).await;
-    let current = cluster.nodes[2].data_dir.clone();
-    let copy = current.with_extension("copy");
     cluster.nodes[2].kill();
-    assert!(Command::new("cp").arg("-a").arg(&current).arg(&copy).status().unwrap().success());
-    // The cluster records further starts of the node after the copy.
-    for _ in 0..2 {
-        cluster.run_all().await;
-        cluster.nodes[2].kill();
-    }
-    let newest = current.with_extension("newest");
-    std::fs::rename(&current, &newest).unwrap();
-    std::fs::rename(&copy, &current).unwrap();
-    // Repeated restarts, as by a supervisor, must not make the stale copy acceptable.
-    for _ in 0..2 {
-        cluster.nodes[2].run();
-        assert_eq!(cluster.nodes[2].wait_exit().await.code(), Some(2));
-    }
-    let logged = cluster.nodes[2].log_output();
-    assert!(logged.contains("node.data_dir") && logged.contains("old copy"), "{logged}");
     publish_large(&client, TOPIC, 1).await;
-
-    std::fs::remove_dir_all(&current).unwrap();
+    std::fs::remove_dir_all(&cluster.nodes[2].data_dir).unwrap();
     cluster.nodes[2].run();
     until("the add-node hint", || async {
         cluster.nodes[2]

@@ -631,7 +631,8 @@ pub struct MirrorSurvey {
     /// The source's partitions, by the Raft group of their copy.
     #[prost(btree_map = "uint64, message", tag = "3")]
     pub partitions: ::prost::alloc::collections::BTreeMap<u64, SurveyedPartition>,
-    /// The topics that a round has covered, each as the Raft group of its first partition.
+    /// The topics that a round has covered, each as the Raft group of its first partition. After a
+    /// recovery, that is mixed with the leader epochs of its recoveries.
     #[prost(uint64, repeated, tag = "4")]
     pub covered: ::prost::alloc::vec::Vec<u64>,
     /// What the comparison found.
@@ -2292,6 +2293,25 @@ pub struct GetCopiesResponse {
     /// `RecoverGroupRequest.uploads`.
     #[prost(message, optional, tag = "2")]
     pub history: ::core::option::Option<CopyHistory>,
+    /// The node's partition replicas are about to be replaced, so none may be recovered yet.
+    #[prost(bool, tag = "3")]
+    pub awaits_replacement: bool,
+}
+/// A point in the history of a node's data directory (ADR 129).
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunReport {
+    /// The first 56 bits of the SHA-256 hash of the directory's incarnation.
+    #[prost(fixed64, tag = "1")]
+    pub directory: u64,
+    /// The boot counter of a start on that directory.
+    #[prost(uint64, tag = "2")]
+    pub boot_counter: u64,
+    /// A random number of that start; 0 if it is unknown.
+    #[prost(fixed64, tag = "3")]
+    pub run_id: u64,
+    /// A counter that rises while the node writes, as far as it is durable; 0 if none is stored.
+    #[prost(uint64, tag = "4")]
+    pub progress: u64,
 }
 /// What is needed to compare a copy of a partition with the records in the object store.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3493,6 +3513,9 @@ pub struct GetFoundingStateResponse {
     /// The fences of all recoveries known to the node.
     #[prost(message, repeated, tag = "25")]
     pub fences: ::prost::alloc::vec::Vec<Fence>,
+    /// The latest point of the caller's directory that the node knows.
+    #[prost(message, optional, tag = "26")]
+    pub caller_run: ::core::option::Option<RunReport>,
 }
 /// The identity and addresses of a node that bootstraps or joins a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4067,6 +4090,10 @@ pub struct NodeStarted {
     /// The highest feature level that its software supports; 0 means 1.
     #[prost(uint32, tag = "21")]
     pub feature_level: u32,
+    /// Its directory has gone back in time, so all of its partition replicas are replaced. Needs
+    /// feature level 9.
+    #[prost(bool, tag = "22")]
+    pub is_restored: bool,
 }
 /// Reserves a block of producer ids.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5018,6 +5045,9 @@ pub struct PeerHello {
     /// As in PeerBatch.
     #[prost(int64, tag = "10")]
     pub cluster_time_ms: i64,
+    /// The latest point of the receiver's directory that the sender knows.
+    #[prost(message, optional, tag = "11")]
+    pub receiver_run: ::core::option::Option<RunReport>,
 }
 /// All pending messages from one node to another, coalesced across Raft groups.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5060,6 +5090,9 @@ pub struct PeerBatch {
     /// The sender's condition. Nodes before feature level 8 send none.
     #[prost(message, optional, boxed, tag = "12")]
     pub status: ::core::option::Option<::prost::alloc::boxed::Box<NodeStatus>>,
+    /// The sender's current run, sent with `beat`.
+    #[prost(message, optional, boxed, tag = "13")]
+    pub run: ::core::option::Option<::prost::alloc::boxed::Box<RunReport>>,
 }
 /// A message of the quiescence protocol, by which an idle Raft group stops ticking and sending
 /// heartbeats.

@@ -132,14 +132,14 @@ impl Node {
                 tokio::time::timeout(CHECK_INTERVAL, self.inner.membership.unregistered.notified())
                     .await;
             if !self.is_caught_up() {
-                // The local metadata replica was replaced.
+                // The local metadata replica was replaced, or the directory has gone back.
                 self.register().await;
             }
             if self.is_alive(self.metadata_leader()) {
                 continue;
             }
             if let Some(outcome) = self.fetch_leader_rejection(&self.node_started_command()).await {
-                return self.fail_rejected(&outcome).await;
+                return self.fail_rejected(&outcome);
             }
         }
     }

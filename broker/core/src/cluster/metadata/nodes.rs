@@ -140,11 +140,15 @@ impl Metadata {
         }
         // The node returned with its data, so it no longer needs to be replaced.
         node.awaits_directory = false;
+        let is_retry = node.boot_counter == started.boot_counter;
         node.boot_counter = started.boot_counter;
         node.internal_address.clone_from(&started.internal_address);
         node.listeners.clone_from(&started.listeners);
         node.version.clone_from(&started.version);
         node.rack.clone_from(&started.rack);
+        if started.is_restored && !is_retry {
+            self.replace_replicas_of(started.node_id);
+        }
         MetadataOutcome::default()
     }
 
@@ -246,7 +250,7 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
-    /// Replaces every partition replica of a node that lost its data directory.
+    /// Replaces every partition replica of a node whose data directory was lost or has gone back.
     fn replace_replicas_of(&mut self, node: NodeId) {
         let partitions = self.topics.partitions();
         let affected: Vec<_> = partitions

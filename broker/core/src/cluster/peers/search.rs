@@ -82,13 +82,19 @@ impl Node {
             seeds: self.inner.config.seeds.clone(),
             cluster_id: self.inner.membership.cluster_id(),
             member: Some(self.own_member()),
-            boot_counter: self.reported_boot_counter(),
+            boot_counter: self.inner.runs.report().boot_counter,
         }
     }
 
-    /// Adopts the fences and addresses in a response, if it comes from this cluster.
+    /// Adopts the fences and addresses in a response, and checks what it knows of this node's
+    /// directory, if it comes from this cluster.
     pub(crate) fn merge_peer_state(&self, response: &GetFoundingStateResponse) {
         if response.cluster_id == self.inner.membership.cluster_id() {
+            let runs = &self.inner.runs;
+            response.caller_run.iter().for_each(|remembered| runs.check(remembered));
+            if let Some(own) = response.nodes.iter().find(|node| node.id == self.id()) {
+                runs.check_counter(&own.incarnation, own.boot_counter);
+            }
             self.learn_fences(&response.fences);
             self.inner.addresses.merge_reports(response.nodes.clone(), response.metadata_index);
             self.record_member_address(response.member.as_ref(), response.boot_counter);

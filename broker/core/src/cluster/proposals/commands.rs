@@ -13,6 +13,7 @@ use highwater_wire::internal::{
 use prost::Message;
 
 use crate::cluster::forwarding::{REQUEST_TIMEOUT, RetryMode, prerequisite_failed, response_lost};
+use crate::cluster::membership::runs::RUNS_LEVEL;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::metadata::log_history::LOG_HISTORY_LEVEL;
 use crate::cluster::metadata::{CHECKED_COMMANDS_LEVEL, REJECTED_TOPICS_LEVEL, REQUEST_EXPIRED};
@@ -489,6 +490,7 @@ pub fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32, Broker
 /// new field that a state machine must not ignore, requires a new level.
 pub(super) fn needed_level(command: &Command) -> u32 {
     match command {
+        Command::NodeStarted(started) if started.is_restored => RUNS_LEVEL,
         Command::CreateTopic(_)
         | Command::UpdateTopic(_)
         | Command::DeleteTopic(_)

@@ -63,6 +63,11 @@ impl Node {
         }
         self.inner.replicas.check_replacement_interval(METADATA_GROUP)?;
         let lost = self.own_metadata_replica().ok_or("the id of the lost replica is unknown")?;
+        self.save_metadata_replica(self.request_successor_of(lost).await?, lost).await
+    }
+
+    /// Returns this node's metadata replica, after the cluster has replaced `lost` now or earlier.
+    async fn request_successor_of(&self, lost: ReplicaId) -> Result<JoinClusterResponse, String> {
         let mut own = self.inner.membership.bootstrapper.own.clone();
         own.node_id = self.id();
         let cluster_id = self.inner.membership.cluster_id();
@@ -76,9 +81,7 @@ impl Node {
             let request =
                 JoinClusterRequest { node: node_image, replaces_metadata_replica_id: lost };
             match self.inner.deps.calls.join_cluster(&address, request).await {
-                Ok(joined) if is_newer(&joined, &cluster_id, self.id(), lost) => {
-                    return self.save_metadata_replica(joined, lost).await;
-                }
+                Ok(joined) if is_newer(&joined, &cluster_id, self.id(), lost) => return Ok(joined),
                 Ok(_) => errors.push(format!(
                     "node {node} does not support replacing a replica of the metadata group; upgrade all nodes"
                 )),
@@ -90,9 +93,13 @@ impl Node {
 
     pub(crate) async fn save_metadata_replica(
         &self,
-        joined: JoinClusterResponse,
+        mut joined: JoinClusterResponse,
         lost: ReplicaId,
     ) -> Result<(), String> {
+        if self.inner.runs.may_have_gone_back() {
+            // A later copy of this directory may have voted as that replica.
+            joined = self.request_successor_of(joined.metadata_replica_id).await?;
+        }
         let new = joined.metadata_replica_id;
         let node = self.clone();
         let saved = self.run_blocking(move || node.inner.membership.joined.save(joined)).await;

@@ -6,5 +6,6 @@ pub(super) mod directories;
 pub(super) mod full_disk;
 pub(super) mod journals;
 pub(super) mod reserve;
+pub(super) mod runs;
 pub(super) mod scrubber;
 pub(super) mod staging;

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 
-use highwater_storage::{HardStateJournal, LogReader, ReplicaProgress};
+use highwater_storage::{HardStateJournal, LogReader, ReplicaProgress, StorageError};
 use highwater_wire::internal::ReplicaCheckpoint;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -17,6 +17,7 @@ use super::input::{Input, Queue};
 use crate::locks::RankedLock;
 use crate::replica::core::{DiscardRequest, DiscardedSegments};
 use crate::replica::files::checkpoint::ReplicaFiles;
+use crate::replica::files::runs::JournalChange;
 
 /// Number of threads. They mostly wait for the disk, since removing a file can take milliseconds.
 const THREADS: usize = 4;
@@ -36,6 +37,8 @@ pub(crate) enum FileTask {
     Discard { group: u64, discard: Box<DiscardRequest>, worker: Arc<dyn Queue> },
     /// Record the progress of replicas in the journal, by journal key.
     RecordProgress(Vec<(u64, ReplicaProgress)>),
+    /// Make a change to the journal durable, and send the result.
+    ChangeJournal(JournalChange, oneshot::Sender<Result<(), StorageError>>),
     /// Remove files that are no longer used.
     Remove(DiscardedSegments),
     /// Signal the sender once all earlier tasks are done.
@@ -106,6 +109,7 @@ pub(crate) fn run_batch(
                     return false;
                 }
             }
+            FileTask::ChangeJournal(change, done) => _ = done.send(change.store(journal)),
             FileTask::Remove(discarded) => discarded.remove_files(),
             FileTask::Barrier(done) => {
                 discards.store();

@@ -204,6 +204,11 @@ impl Syncer {
         state.running.then_some(state.begun)
     }
 
+    /// Returns the number of syncs that have begun.
+    pub(crate) fn begun(&self) -> u64 {
+        self.state.lock().begun
+    }
+
     /// Stops the thread once the submitted work is done.
     pub(crate) fn stop(&self) {
         self.state.lock().pending.stop = true;

@@ -100,6 +100,23 @@ fn node_with_lost_directory_rejoins_with_new_replicas() {
 }
 
 #[test]
+fn restored_node_gets_new_replicas_once_per_run() {
+    let mut machine = machine();
+    apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
+    let before = machine.state.topics["a"].partitions[0].clone();
+    let mut register = || {
+        let Command::NodeStarted(plain) = started(3, "incarnation-3") else { unreachable!() };
+        let restored = NodeStarted { boot_counter: 1_004, is_restored: true, ..plain };
+        assert_eq!(apply(&mut machine, 9, Command::NodeStarted(restored)).reason, "");
+        machine.state.topics["a"].partitions[0].target.clone()
+    };
+    let target = register();
+    assert_eq!(target[..2], before.replicas[..2]);
+    assert!(target[2].0 > before.replicas[2].0 && target[2].1 == 3);
+    assert_eq!(register(), target, "a retry changes nothing");
+}
+
+#[test]
 fn original_directory_returning_cancels_permission_to_rejoin() {
     let mut machine = machine();
     admit(&mut machine, 3);

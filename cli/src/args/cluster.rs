@@ -159,7 +159,7 @@ pub(crate) enum Cluster {
         #[arg(short = 'p', long, requires = "topic")]
         partition: Option<u32>,
         /// Recover every partition without a leader, in the topic or else in the whole cluster,
-        /// each from its most complete copy.
+        /// each from its most complete copy. If all nodes are up, this includes the metadata.
         #[arg(long)]
         all: bool,
         /// With --all, only list the copies that would be used.

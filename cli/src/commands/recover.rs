@@ -11,6 +11,8 @@ use super::Session;
 use crate::failure::Failure;
 use crate::output::{self, human_bytes, list, table};
 
+const METADATA: &str = "the cluster's metadata";
+
 /// What the loss of an internal topic's last records means to applications.
 const INTERNAL_LOSSES: [(&str, &str); 4] = [
     ("__consumer_offsets", "Groups may read events again"),
@@ -160,7 +162,7 @@ pub(crate) async fn run(
         Some((topic, partition)) => {
             (Lost::Partition(topic, partition), format!("partition {partition} of '{topic}'"))
         }
-        None => (Lost::Metadata, "the cluster's metadata".to_owned()),
+        None => (Lost::Metadata, METADATA.to_owned()),
     };
     let admin = session.connect().await?.admin();
     // The client limits these calls, which can take longer than the session's timeout.
@@ -169,10 +171,7 @@ pub(crate) async fn run(
     let copies = copies.map_err(|error| Failure::from(error).context(&context))?;
     let Some(from) = from else { return show(session, copies.into()) };
     let caveat = caveat(&copies, from);
-    let loss = describe_choice(&name, from, &copies)
-        + &caveat.as_ref().map_or_else(String::new, |caveat| format!("; {caveat}"))
-        + &describe_uploads(&copies, from)
-        + &describe_loss(&copies.silent_nodes, &topics);
+    let loss = describe_recovery(&name, from, &copies, &topics);
     // There is nothing to confirm if the broker is going to refuse.
     if let Some(obstacle) = plan_from(&copies, from).and_then(|plan| plan.obstacle.as_ref()) {
         return Err(Failure::error(format!("cannot recover {name}: {obstacle}")));
@@ -197,6 +196,14 @@ pub(crate) async fn run(
     output::notice(&format!("{name} was recovered from {source}; {next}"));
     caveat.iter().for_each(|caveat| output::notice(caveat));
     show(session, recovered.into())
+}
+
+/// Returns the confirmation prompt for a recovery of `name`, which belongs to `topics`.
+fn describe_recovery(name: &str, from: u64, copies: &Copies, topics: &[&str]) -> String {
+    describe_choice(name, from, copies)
+        + &caveat(copies, from).map_or_else(String::new, |caveat| format!("; {caveat}"))
+        + &describe_uploads(copies, from)
+        + &describe_loss(&copies.silent_nodes, topics)
 }
 
 fn plan_from(copies: &Copies, node: u64) -> Option<&RecoveryPlan> {

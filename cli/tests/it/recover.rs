@@ -1,6 +1,8 @@
-//! `cluster recover --all`, when nodes are lost or only stopped.
+//! `cluster recover --all`, when nodes are lost, restored or only stopped.
 
-use std::process::Output;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::sync::mpsc;
 
 use highwater_testing::until;
 use serde_json::Value;
@@ -59,6 +61,61 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
     for describe in ["topic describe orders -o json", "topic describe __scheduled -o json"] {
         assert_eq!(json(describe)["partitions"][1]["replicas"].as_array().map(Vec::len), Some(3));
     }
+    runtime.block_on(cluster.stop());
+}
+
+/// Starts a cluster, and returns its data directories too.
+pub(crate) async fn start_with_dirs(nodes: usize) -> (highwater_testing::Cluster, Vec<PathBuf>) {
+    let (sender, dirs) = mpsc::channel();
+    let builder = highwater_testing::Cluster::builder().nodes(nodes);
+    let builder = builder.configure(move |it| sender.send(it.node.data_dir.clone()).expect("open"));
+    (builder.start().await, dirs.try_iter().collect())
+}
+
+/// Replaces `to` with a copy of `from`.
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
+    _ = std::fs::remove_dir_all(to);
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
+}
+
+#[test]
+fn one_command_recovers_a_cluster_that_was_restored_from_snapshots_of_different_times() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let dir = tempfile::tempdir().expect("a directory");
+    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(3));
+    runtime.block_on(cluster.create_topic("orders", 1));
+    let servers = cluster.servers();
+    let arguments = |line: &'static str| -> Vec<&str> {
+        ["--server", &servers, "--timeout", "60s"].into_iter().chain(line.split(' ')).collect()
+    };
+    let run = |line| cli(dir.path(), &arguments(line));
+    let snapshot = |index: usize| dir.path().join(index.to_string());
+    for (index, data_dir) in data_dirs.iter().enumerate() {
+        let event = format!("{index}\n");
+        assert!(
+            produce(dir.path(), &arguments("produce orders"), event.as_bytes()).status.success()
+        );
+        assert_eq!(stdout(&run("cluster health --wait")), "healthy\n");
+        runtime.block_on(cluster.kill(index));
+        copy_dir(data_dir, &snapshot(index));
+        runtime.block_on(cluster.start_node(index));
+    }
+    (0..3).for_each(|index| runtime.block_on(cluster.kill(index)));
+    data_dirs.iter().enumerate().for_each(|(index, data_dir)| copy_dir(&snapshot(index), data_dir));
+
+    std::thread::scope(|scope| {
+        let (runtime, cluster) = (&runtime, &cluster);
+        for index in 0..3 {
+            scope.spawn(move || runtime.block_on(cluster.start_node(index)));
+        }
+        runtime.block_on(until("health naming the command", || async {
+            stdout(&run("cluster health")).contains("cluster recover --all")
+        }));
+        let recovered = run("cluster recover --all --yes");
+        assert!(recovered.status.success(), "{recovered:?}");
+    });
+    assert_eq!(stdout(&run("cluster health --wait")), "healthy\n");
+    assert_eq!(stdout(&run("consume orders")), "0\n1\n2\n");
     runtime.block_on(cluster.stop());
 }
 

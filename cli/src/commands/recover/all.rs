@@ -1,4 +1,5 @@
-//! `cluster recover --all`: recovers every partition that has no leader.
+//! `cluster recover --all`: recovers every partition that has no leader, and first the metadata if
+//! that is needed and all nodes respond.
 //!
 //! The broker rejects the recovery of a partition that can still elect a leader, so the command is
 //! safe to repeat.
@@ -7,10 +8,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_client::{Admin, Copies, Lost, RecoveryPlan, UploadsChoice};
+use highwater_client::{Admin, ClusterInfo, Copies, Lost, RecoveryPlan, UploadsChoice};
 use serde::Serialize;
 
-use super::{INTERNAL_LOSSES, StoreView, caveat, describe_loss, plan_from, rank};
+use super::{
+    INTERNAL_LOSSES, METADATA, StoreView, caveat, describe_loss, describe_recovery, plan_from, rank,
+};
 use crate::commands::{RETRY_BACKOFF, Session};
 use crate::env;
 use crate::failure::Failure;
@@ -18,6 +21,8 @@ use crate::output::{self, count, or_dash, table};
 
 /// How long to wait for the metadata leader. Just after `recover --metadata`, a node may not know it.
 const METADATA_LEADER_WAIT: Duration = Duration::from_secs(5);
+/// How long the other nodes may take to adopt recovered metadata.
+const REJOIN_WAIT: Duration = Duration::from_secs(60);
 
 const CONCURRENT_REQUESTS_MAX: usize = 16;
 
@@ -119,37 +124,35 @@ pub(crate) async fn run(
     dry_run: bool,
 ) -> Result<(), Failure> {
     let admin = &session.connect().await?.admin();
-    let deadline = env::now() + METADATA_LEADER_WAIT;
-    let cluster = loop {
-        let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
-        if cluster.metadata_leader.is_some() || env::now() >= deadline {
-            break cluster;
+    let has_leader = |cluster: &ClusterInfo| cluster.metadata_leader.is_some();
+    let mut cluster = wait_for(session, admin, METADATA_LEADER_WAIT, has_leader).await?;
+    // Nodes are expected to respond only if all of them have just done so.
+    let mut silent_until = env::now();
+    if !has_leader(&cluster) {
+        if topic.is_some() || from.is_some() {
+            return Err(leaderless_metadata());
         }
-        tokio::time::sleep(RETRY_BACKOFF).await;
-    };
-    if cluster.metadata_leader.is_none() {
-        return Err(Failure::error("nothing was done: the metadata group has no leader").hint(
-            "if most nodes are lost for good, first run 'broker-cli cluster recover --metadata'",
-        ));
+        recover_metadata(session, admin, dry_run).await?;
+        let has_all = |it: &ClusterInfo| has_leader(it) && it.nodes.iter().all(|node| node.alive);
+        cluster = wait_for(session, admin, REJOIN_WAIT, has_all).await?;
+        silent_until = env::now() + REJOIN_WAIT;
     }
     if let Some(from) = from.filter(|id| !cluster.nodes.iter().any(|it| it.id == *id && it.alive)) {
         return Err(Failure::usage(format!(
             "--from: node {from} is not a live node of the cluster"
         )));
     }
-    let (lost, unlisted) = match topic {
-        Some(topic) => (unavailable_in(session, admin, topic).await?, 0),
-        None => unavailable_in_cluster(session, admin).await?,
+    let (mut recoveries, unlisted) = loop {
+        let (lost, unlisted) = match &topic {
+            Some(topic) => (unavailable_in(session, admin, topic.clone()).await?, 0),
+            None => unavailable_in_cluster(session, admin).await?,
+        };
+        let recoveries = plan(admin, lost, from, choice).await?;
+        if recoveries.iter().all(|it| it.silent_nodes.is_empty()) || env::now() >= silent_until {
+            break (recoveries, unlisted);
+        }
+        tokio::time::sleep(RETRY_BACKOFF).await;
     };
-    let plans = stream::iter(lost).map(|(topic, partition)| async move {
-        let context = format!("looking for copies of partition {partition} of '{topic}'");
-        // The client limits this call, which can take longer than the session's timeout.
-        let found = admin.recover_with(Lost::Partition(&topic, partition), None, choice).await;
-        let found = found.map_err(|error| Failure::from(error).context(&context));
-        found.map(|found| Recovery::plan(topic, partition, found, from))
-    });
-    let mut recoveries: Vec<Recovery> =
-        plans.buffered(CONCURRENT_REQUESTS_MAX).try_collect().await?;
     if let Some(loss) = describe(&recoveries) {
         if dry_run {
             output::notice(&format!("without --dry-run, this {loss}"));
@@ -175,6 +178,69 @@ pub(crate) async fn run(
         );
     }
     Ok(())
+}
+
+/// Returns the cluster's state once it `is_ready`, or after `timeout`.
+async fn wait_for(
+    session: &Session,
+    admin: &Admin,
+    timeout: Duration,
+    is_ready: impl Fn(&ClusterInfo) -> bool,
+) -> Result<ClusterInfo, Failure> {
+    let deadline = env::now() + timeout;
+    loop {
+        let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
+        if is_ready(&cluster) || env::now() >= deadline {
+            return Ok(cluster);
+        }
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    }
+}
+
+fn leaderless_metadata() -> Failure {
+    Failure::error("nothing was done: the metadata group has no leader").hint(
+        "start all nodes; if most are lost for good, first run 'broker-cli cluster recover --metadata'",
+    )
+}
+
+/// Recovers the metadata from its most complete copy, if every node has shown its copies. Otherwise
+/// only the operator knows whether a better one will return.
+async fn recover_metadata(session: &Session, admin: &Admin, dry_run: bool) -> Result<(), Failure> {
+    let choice = UploadsChoice::Fail;
+    let Ok(found) = admin.recover_with(Lost::Metadata, None, choice).await else {
+        return Err(leaderless_metadata());
+    };
+    let is_lost = found.copies.iter().any(|copy| copy.is_set_aside || !copy.damage.is_empty());
+    let best = found.copies.iter().find(|copy| copy.damage.is_empty());
+    let Some(best) = best.filter(|_| is_lost && found.silent_nodes.is_empty()) else {
+        return Err(leaderless_metadata());
+    };
+    let loss = describe_recovery(METADATA, best.node, &found, &[]);
+    if dry_run {
+        return Err(leaderless_metadata().hint(format!("without --dry-run, this first {loss}")));
+    }
+    output::confirm(session.yes, &loss)?;
+    let recovered = admin.recover_with(Lost::Metadata, Some(best.node), choice).await;
+    recovered.map_err(|error| Failure::from(error).context(&format!("recovering {METADATA}")))?;
+    output::notice(&format!("{METADATA} was recovered from node {}", best.node));
+    caveat(&found, best.node).iter().for_each(|caveat| output::notice(caveat));
+    Ok(())
+}
+
+async fn plan(
+    admin: &Admin,
+    lost: Vec<(String, u32)>,
+    from: Option<u64>,
+    choice: UploadsChoice,
+) -> Result<Vec<Recovery>, Failure> {
+    let plans = stream::iter(lost).map(|(topic, partition)| async move {
+        let context = format!("looking for copies of partition {partition} of '{topic}'");
+        // The client limits this call, which can take longer than the session's timeout.
+        let found = admin.recover_with(Lost::Partition(&topic, partition), None, choice).await;
+        let found = found.map_err(|error| Failure::from(error).context(&context));
+        found.map(|found| Recovery::plan(topic, partition, found, from))
+    });
+    plans.buffered(CONCURRENT_REQUESTS_MAX).try_collect().await
 }
 
 async fn unavailable_in(

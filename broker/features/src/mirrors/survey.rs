@@ -28,14 +28,15 @@ pub(super) fn merge(
     let copies = local.topics.values().filter(|topic| !topic.is_switched());
     latest.topics = copies.map(|topic| topic.view.name.clone()).collect();
     latest.covered = previous.covered;
-    latest.covered.retain(|raft_group| raft_groups.contains(raft_group));
+    let keys: BTreeSet<u64> = local.topics.values().filter_map(LocalTopic::coverage_key).collect();
+    latest.covered.retain(|key| keys.contains(key));
     (latest.round_findings, latest.is_lagging) = (previous.round_findings, previous.is_lagging);
     latest
 }
 
 /// Adds the result of a completed round.
 pub(super) fn record_round(survey: &mut MirrorSurvey, round: &Round, findings: Vec<MirrorFinding>) {
-    survey.covered.extend(round.topics.values().filter_map(LocalTopic::first_raft_group));
+    survey.covered.extend(round.topics.values().filter_map(LocalTopic::coverage_key));
     survey.covered.sort_unstable();
     survey.covered.dedup();
     survey.round_findings.retain(|finding| {

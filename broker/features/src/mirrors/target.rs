@@ -63,6 +63,8 @@ pub struct LocalTopic {
     pub letter_topics: BTreeMap<String, String>,
     /// Whether it uses or has used tiered storage, which rules out compaction.
     pub was_tiered: bool,
+    /// The sum of the leader epochs of its partitions' last recoveries. Each recovery raises it.
+    pub recoveries: u64,
 }
 
 impl LocalMirror {
@@ -77,9 +79,13 @@ impl LocalMirror {
                 let name = &queue.settings.dead_letter_topic;
                 (!name.is_empty()).then(|| (group, name.clone()))
             });
+            let topic = view.topics.get(&mirrored.name)?;
+            let epochs =
+                topic.partitions.iter().map(|it| view.log_history.recovery_epoch(it.group));
             let topic = LocalTopic {
                 mirrored: Arc::clone(mirrored),
-                view: Arc::clone(view.topics.get(&mirrored.name)?),
+                view: Arc::clone(topic),
+                recoveries: epochs.fold(0, u64::wrapping_add),
                 queues: native.iter().map(|queue| queue.name.clone()).collect(),
                 letter_topics: letter_topics.collect(),
                 was_tiered: view.tiering.was_tiered(&mirrored.name),
@@ -107,9 +113,12 @@ impl LocalTopic {
         (0..).zip(self.view.partitions.iter().map(|it| it.group))
     }
 
-    /// Returns what identifies the topic in a survey.
-    pub(super) fn first_raft_group(&self) -> Option<GroupId> {
-        self.view.partitions.first().map(|partition| partition.group)
+    /// Returns what identifies the copy among those that a round has covered. A recovery may lose
+    /// what the round saw, and so changes it.
+    pub(super) fn coverage_key(&self) -> Option<u64> {
+        let first_raft_group = self.view.partitions.first()?.group;
+        // The factor scatters the keys, so that none becomes that of another topic.
+        Some(first_raft_group ^ self.recoveries.wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
 
     /// Whether it has been promoted or failed over. It may still be stopping.

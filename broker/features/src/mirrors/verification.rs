@@ -309,13 +309,16 @@ impl<'a> Check<'a> {
     fn uncovered(
         &self,
         topic: &LocalTopic,
-        covered: Option<&BTreeSet<GroupId>>,
+        covered: Option<&BTreeSet<u64>>,
     ) -> Option<MirrorFinding> {
         let is_covered = match covered {
-            Some(covered) => topic.first_raft_group().is_some_and(|it| covered.contains(&it)),
+            Some(covered) => topic.coverage_key().is_some_and(|it| covered.contains(&it)),
             None => self.evidence.recovery_point_ms().is_some(),
         };
-        let predicate = "has not been copied completely, so the recovery point does not cover it";
+        let since = if topic.recoveries > 0 { " since 'cluster recover'" } else { "" };
+        let predicate = format!(
+            "has not been copied completely{since}, so the recovery point does not cover it"
+        );
         (!is_covered).then(|| Kind::CopyIncomplete.about(TOPIC, &topic.view.name, predicate))
     }
 

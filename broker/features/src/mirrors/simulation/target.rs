@@ -117,6 +117,7 @@ impl World {
                     queues: BTreeSet::new(),
                     letter_topics: BTreeMap::new(),
                     was_tiered: false,
+                    recoveries: 0,
                 };
                 local.topics.insert(name.clone(), topic);
                 self.target.grow(&name, partitions)?;

@@ -28,6 +28,7 @@ fn topic_of(name: &str, raft_groups: &[GroupId]) -> LocalTopic {
         queues: BTreeSet::new(),
         letter_topics: BTreeMap::new(),
         was_tiered: false,
+        recoveries: 0,
     }
 }
 
@@ -269,4 +270,24 @@ fn survey_is_saved_when_a_failover_would_report_more() {
     assert!(is_saved(|it| it.topics.push("c".into())));
     assert!(is_saved(|it| it.round_findings.push(Kind::DeadLetters.general(""))));
     assert!(is_saved(|it| it.partitions.entry(1).or_default().copy_start_offset = 1));
+}
+
+#[test]
+fn recovery_point_does_not_cover_a_topic_from_its_recovery_until_the_next_round() {
+    let uncovered = |sites: &Sites| -> Vec<String> {
+        let findings = verify(&sites.evidence(), None).findings.into_iter();
+        findings.filter(|it| Kind::of(it) == Kind::CopyIncomplete).map(|it| it.name).collect()
+    };
+    let mut sites = Sites::new();
+    for recoveries in [1_006, 2_007] {
+        sites.local.topics.get_mut("a").unwrap().recoveries = recoveries;
+        assert_eq!(uncovered(&sites), ["a"]);
+        let key = sites.local.topics["a"].coverage_key();
+        sites.survey().covered.extend(key);
+        assert_eq!(uncovered(&sites), [""; 0]);
+    }
+    sites.lose_source_and_leader();
+    sites.local.topics.get_mut("b").unwrap().recoveries = 1_006;
+    sites.switch("", true);
+    assert_eq!(uncovered(&sites), ["b"]);
 }

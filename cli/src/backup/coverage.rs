@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::manifest::{Run, TopicCopy};
+use super::manifest::{PartitionCopy, Run, TopicCopy};
 use crate::output;
 
 /// A kind of resource that permissions can hide from a run.
@@ -61,6 +61,13 @@ impl Run {
 }
 
 impl TopicCopy {
+    /// Whether the cluster has lost events that an `earlier` copy of the same topic has.
+    pub(crate) fn is_rolled_back_from(&self, earlier: &Self) -> bool {
+        let mut pairs = self.partitions.iter().zip(&earlier.partitions);
+        self.id == earlier.id
+            && pairs.any(|(ours, theirs)| End::of(ours).is_rolled_back_from(End::of(theirs)))
+    }
+
     /// Whether `other` has records, and ends later in some partition. A restore preserves offsets, so
     /// this topic is then not a continuation of `other`.
     pub(crate) fn ends_before(&self, other: &Self) -> bool {
@@ -68,6 +75,24 @@ impl TopicCopy {
             let end = self.partitions.get(number).map_or(0, |ours| ours.next_offset);
             theirs.records > 0 && end < theirs.next_offset
         })
+    }
+}
+
+/// Where a partition ends, and in which of its histories.
+#[derive(Clone, Copy, Debug)]
+struct End {
+    offset: i64,
+    rollbacks: u32,
+}
+
+impl End {
+    fn of(partition: &PartitionCopy) -> Self {
+        Self { offset: partition.next_offset, rollbacks: partition.rollbacks }
+    }
+
+    /// Runs of earlier versions count no rollbacks, so only their offsets show one.
+    fn is_rolled_back_from(self, earlier: Self) -> bool {
+        self.rollbacks > earlier.rollbacks || self.offset < earlier.offset
     }
 }
 
@@ -82,8 +107,8 @@ pub(crate) struct Coverage {
     /// The name or ID of everything in the run that permissions could have hidden, except schemas.
     contents: BTreeSet<(Hidden, String)>,
     schema_versions: usize,
-    /// The end offsets, by topic ID and partition.
-    ends: BTreeMap<(String, usize), i64>,
+    /// By topic ID and partition.
+    ends: BTreeMap<(String, usize), End>,
 }
 
 impl Coverage {
@@ -91,7 +116,7 @@ impl Coverage {
         let (mut contents, mut ends) = (BTreeSet::new(), BTreeMap::new());
         for topic in run.topics.values() {
             for (number, partition) in topic.partitions.iter().enumerate() {
-                ends.insert((topic.id.clone(), number), partition.next_offset);
+                ends.insert((topic.id.clone(), number), End::of(partition));
             }
             contents.insert((Hidden::Topics, topic.id.clone()));
             if !topic.config.is_empty() {
@@ -125,9 +150,10 @@ impl Coverage {
         self.selection == other.selection && self.is_same_cluster(other)
     }
 
-    /// Whether a partition has shrunk since `earlier`, as after a recovery or a return to a snapshot.
+    /// Whether a partition has lost events since `earlier`, as in a recovery or a return to a snapshot.
     pub(crate) fn is_rolled_back_from(&self, earlier: &Self) -> bool {
-        earlier.ends.iter().any(|(key, end)| self.ends.get(key).is_some_and(|ours| ours < end))
+        let mut ends = earlier.ends.iter();
+        ends.any(|(key, end)| self.ends.get(key).is_some_and(|ours| ours.is_rolled_back_from(*end)))
     }
 
     /// Whether this run, if its files are intact, makes `earlier` unnecessary: it lacks only what the

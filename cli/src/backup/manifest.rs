@@ -87,6 +87,13 @@ pub(crate) struct PartitionCopy {
     /// The data files in offset order. The first may start before `first_offset`.
     #[serde(default)]
     pub(crate) files: Vec<DataFile>,
+    /// How many runs so far have found that the partition had lost events of the previous run.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) rollbacks: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 /// A file of consecutive record batches.
@@ -378,6 +385,15 @@ impl BatchId {
             leader_epoch: batch.leader_epoch(),
             crc: batch.crc(),
         }
+    }
+
+    /// Whether `batch`, which has this one's last offset, is from another history of the partition.
+    /// Compaction changes a batch's checksum, but not its leader epoch.
+    pub(crate) fn conflicts_with(&self, batch: &StoredBatch, is_compacted: bool) -> bool {
+        let offsets = batch.next_offset().abs_diff(batch.first_offset());
+        let is_original = !is_compacted && batch.record_count() == offsets;
+        (self.leader_epoch >= 0 && self.leader_epoch != batch.leader_epoch())
+            || (is_original && (self.first_offset, self.crc) != (batch.first_offset(), batch.crc()))
     }
 }
 

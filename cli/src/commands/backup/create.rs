@@ -138,6 +138,11 @@ async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failu
         new_bytes += copied.iter().map(|result| result.new_bytes).sum::<u64>();
         run.missing.extend(copied.iter().filter_map(|result| result.missing.clone()));
         unreadable.extend(copied.iter().flat_map(|result| result.unreadable.clone()));
+        if copied.iter().any(|result| result.is_rolled_back) {
+            warn(format!(
+                "'{name}' has lost events since its previous run, for example in a recovery; 'backup restore --run' gets them from that run, which 'backup prune' keeps"
+            ));
+        }
         let partitions = copied.into_iter().map(|result| result.copy).collect();
         let schedules = cut.schedules.remove(&name).unwrap_or_default();
         run.topics

@@ -3,6 +3,8 @@
 //! After a cluster is lost, the backup job often runs on its empty replacement before anything has
 //! been restored.
 
+use std::collections::BTreeSet;
+
 use super::is_selected;
 use crate::backup::coverage::Coverage;
 use crate::backup::manifest::Run;
@@ -39,10 +41,18 @@ pub(super) async fn blank_runs(repository: &Repository) -> Result<Option<BlankRu
 pub(super) async fn alternatives(repository: &Repository, latest: &Run) -> Vec<String> {
     let (ours, number) = (Coverage::of(latest), latest.number);
     let mut needs_full_run = latest.is_full() == Some(false) || !latest.selection.is_empty();
-    let mut advice = Vec::new();
+    let (mut advice, mut rolled_back) = (Vec::new(), BTreeSet::new());
     for earlier in repository.runs().rev().filter(|earlier| *earlier < number) {
         let Ok(Ok(run)) = repository.load(earlier).await else { continue };
         if ours.is_same_cluster(&Coverage::of(&run)) {
+            for (name, copy) in &latest.topics {
+                if !rolled_back.contains(name)
+                    && run.topics.get(name).is_some_and(|it| copy.is_rolled_back_from(it))
+                {
+                    advice.push(rollback_advice(name, number, earlier));
+                    rolled_back.insert(name);
+                }
+            }
             if needs_full_run && run.selection.is_empty() && run.is_full() != Some(false) {
                 advice.push(format!("run {earlier} is the last complete run of all topics"));
                 needs_full_run = false;
@@ -55,6 +65,13 @@ pub(super) async fn alternatives(repository: &Repository, latest: &Run) -> Vec<S
         }
     }
     advice
+}
+
+/// Explains that an `earlier` run has events of `topic` that the cluster lost before `run`.
+pub(super) fn rollback_advice(topic: &str, run: u64, earlier: u64) -> String {
+    format!(
+        "'{topic}' in run {run} lacks events that the cluster has lost since run {earlier}; --run {earlier} restores them"
+    )
 }
 
 fn has_more_events(earlier: &Run, latest: &Run) -> bool {

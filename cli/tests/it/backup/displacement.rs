@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::runs::copy_format_1_fixture;
 use super::{assert_exit, backup_path, create, files, publish};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, produce};
+use crate::recover::{copy_dir, start_with_dirs};
 use crate::{cli, stderr, stdout};
 
 /// Prunes with a rule, and returns the runs that stay, and the reasons of the protected ones.
@@ -45,6 +46,42 @@ fn rebuilt_cluster_neither_displaces_nor_hides_the_lost_one() {
     assert_exit(&backup("create"), 0, "run 5");
     assert_exit(&backup("restore --as again-{topic}"), 1, "--run 2 or --run 5");
     assert_exit(&backup("prune --run 2 -y"), 0, "deleted run 2");
+}
+
+#[test]
+fn run_with_lost_events_is_kept_and_named_after_the_partition_has_outgrown_it() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let dir = tempfile::tempdir().expect("a directory");
+    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(1));
+    let (server, snapshot) = (cluster.servers(), dir.path().join("snapshot"));
+    let path = dir.path().join("backup").to_str().expect("a UTF-8 path").to_owned();
+    let run = |arguments: &[&str]| cli(dir.path(), &[&["--server", &server], arguments].concat());
+    let publish = |lines: &str| {
+        let arguments = ["--server", &server, "produce", "orders"];
+        assert_exit(&produce(dir.path(), &arguments, lines.as_bytes()), 0, "");
+    };
+    let restart_after_copying = |from, to| {
+        runtime.block_on(cluster.kill(0));
+        copy_dir(from, to);
+        runtime.block_on(cluster.start_node(0));
+    };
+    runtime.block_on(cluster.create_topic("orders", 1));
+    publish("old\n");
+    restart_after_copying(&data_dirs[0], &snapshot);
+    publish("lost\n");
+    assert_exit(&run(&["backup", "create", &path]), 0, "run 1");
+    restart_after_copying(&snapshot, &data_dirs[0]);
+    publish("new\nnewer\n");
+    assert_exit(&run(&["backup", "create", &path]), 0, "has lost events since its previous run");
+    assert_exit(&run(&["backup", "create", &path]), 0, "run 3");
+
+    assert_exit(&run(&["backup", "prune", &path, "--keep-last=1", "-y"]), 0, "only --run 1");
+    assert_exit(&run(&["backup", "restore", &path, "--as", "a"]), 0, "--run 1 restores them");
+    let latest = run(&["backup", "restore", &path, "--as", "b", "--run", "latest"]);
+    assert_exit(&latest, 0, "--run 1 restores them");
+    assert_exit(&run(&["backup", "restore", &path, "--as", "c", "--run", "1"]), 0, "");
+    assert_eq!(stdout(&run(&["consume", "c"])), "old\nlost\n");
+    runtime.block_on(cluster.stop());
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub(super) struct CopyResult {
     pub(super) unreadable: Vec<String>,
     /// Whether it has records of a transaction that is not known to have committed before the cut.
     pub(super) may_split_transactions: bool,
+    /// Whether the partition has lost events that the previous run has.
+    pub(super) is_rolled_back: bool,
 }
 
 impl CopyResult {
@@ -119,7 +121,14 @@ impl Source<'_> {
                     let (first, next) = (initial.start, scope.stable.start.min(initial.end));
                     let missing = (first < next)
                         .then(|| format!("offsets {first} to {} of {self}", next - 1));
-                    return Ok(CopyResult { missing, ..copied });
+                    let mut copied = CopyResult { missing, ..copied };
+                    if let Some(previous) = previous {
+                        copied.is_rolled_back =
+                            self.has_lost(repository, previous, &copied.copy, &unreadable).await?;
+                        copied.copy.rollbacks =
+                            previous.rollbacks.saturating_add(copied.is_rolled_back.into());
+                    }
+                    return Ok(copied);
                 }
                 Attempt::OutOfRange(position) => {
                     let bounds = self.bounds().await?;
@@ -219,8 +228,34 @@ impl Source<'_> {
             first_offset: bounds.start,
             next_offset: files.last().map_or(copied_to, |file| file.next_offset.max(copied_to)),
             files,
+            rollbacks: 0,
         };
         Ok(Attempt::Done(result))
+    }
+
+    /// Whether the partition, of which `copy` was just made, has lost events of `previous`. It may
+    /// have grown past them since.
+    async fn has_lost(
+        &self,
+        repository: &Repository,
+        previous: &PartitionCopy,
+        copy: &PartitionCopy,
+        unreadable: &[Range<i64>],
+    ) -> Result<bool, Failure> {
+        if copy.next_offset < previous.next_offset {
+            return Ok(true);
+        }
+        // A file is reused only if the cluster still has its last batch.
+        let is_replaced = |file: &&DataFile| copy.files.iter().all(|it| it.path != file.path);
+        let Some(file) = previous.files.last().filter(is_replaced) else { return Ok(false) };
+        let offset = file.next_offset - 1;
+        if offset < copy.first_offset || unreadable.iter().any(|lost| lost.contains(&offset)) {
+            return Ok(false);
+        }
+        let saved = repository.summarize(file, offset).await?.ok().and_then(|it| it.last_batch);
+        let current = self.batch_at(offset).await?.filter(|it| it.first_offset() <= offset);
+        let pair = saved.zip(current);
+        Ok(pair.is_some_and(|(saved, current)| saved.conflicts_with(&current, self.is_compacted())))
     }
 
     /// Copies the tail, or returns what has prevented that.

@@ -62,6 +62,8 @@ struct Selection<'a> {
     /// The clusters whose runs so far may lack schemas.
     lacking_schemas: BTreeSet<String>,
     schema_runs: Vec<u64>,
+    /// The IDs of the topics of which an earlier run was found to have lost events.
+    rolled_back: BTreeSet<String>,
 }
 
 pub(super) async fn select(
@@ -133,7 +135,7 @@ fn skip_queues(topic: &mut SelectedTopic, patterns: &[String]) {
 impl<'a> Selection<'a> {
     fn new(arguments: &'a Restore) -> Self {
         let (topics, seen_ids, clusters, passed_over) = Default::default();
-        let (gaps, lacking_schemas, schema_runs) = Default::default();
+        let (gaps, lacking_schemas, schema_runs, rolled_back) = Default::default();
         Self {
             arguments,
             topics,
@@ -143,6 +145,7 @@ impl<'a> Selection<'a> {
             gaps,
             lacking_schemas,
             schema_runs,
+            rolled_back,
         }
     }
 
@@ -208,6 +211,14 @@ impl<'a> Selection<'a> {
             }
         }
         self.fill_gaps(run, &mut offsets);
+        for topic in &self.topics {
+            let earlier = run.topics.get(&topic.source);
+            if earlier.is_some_and(|earlier| topic.copy.is_rolled_back_from(earlier))
+                && self.rolled_back.insert(topic.copy.id.clone())
+            {
+                warn(latest::rollback_advice(&topic.source, topic.run, run.number));
+            }
+        }
         let selected_before = self.topics.len();
         for (source, copy) in &run.topics {
             if !is_selected(&self.arguments.topics, source)

@@ -12,30 +12,7 @@ use super::directories::unless_corrupt;
 use super::staging::io;
 use crate::replica::core::journal_key;
 use crate::replica::engine::Engine;
-use crate::replica::runtime::file_tasks::{FileTask, SharedJournal};
-
-/// A change that a file thread makes durable, so that none outlasts the engine.
-#[derive(Debug)]
-pub(crate) enum JournalChange {
-    Runs(Runs),
-    /// Marks the replicas in these directories, and all others that have a hard state.
-    MarkIncomplete(Vec<ReplicaFiles>),
-}
-
-impl JournalChange {
-    pub(crate) fn store(self, journal: &SharedJournal) -> Result<(), StorageError> {
-        match self {
-            Self::Runs(runs) => write_and_sync(journal, |journal| journal.put_runs(&runs)),
-            Self::MarkIncomplete(replicas) => {
-                let mut keys = Vec::new();
-                for files in replicas {
-                    keys.extend(unless_corrupt(files.load_state())?.as_ref().map(journal_key));
-                }
-                write_and_sync(journal, |journal| journal.mark_all_incomplete(keys))
-            }
-        }
-    }
-}
+use crate::replica::runtime::file_tasks::{FileTask, JournalChange, SharedJournal};
 
 fn write_and_sync(
     journal: &SharedJournal,
@@ -57,7 +34,7 @@ impl Engine {
 
     /// Durably replaces the runs.
     pub(crate) async fn store_runs(&self, runs: Runs) -> Result<(), StorageError> {
-        self.change_journal(JournalChange::Runs(runs)).await
+        self.change_journal(move |journal| write_and_sync(journal, |it| it.put_runs(&runs))).await
     }
 
     /// Takes the replicas of `groups` out of service, and durably keeps them and all other known
@@ -66,12 +43,25 @@ impl Engine {
         futures::future::join_all(groups.iter().map(|it| self.take_out_of_service(*it))).await;
         let files =
             |group: &u64| ReplicaFiles::new(Arc::clone(self.disk()), &self.group_dir(*group));
-        self.change_journal(JournalChange::MarkIncomplete(groups.iter().map(files).collect())).await
+        let replicas: Vec<ReplicaFiles> = groups.iter().map(files).collect();
+        let mark = move |journal: &SharedJournal| {
+            let mut keys = Vec::new();
+            for files in replicas {
+                keys.extend(unless_corrupt(files.load_state())?.as_ref().map(journal_key));
+            }
+            write_and_sync(journal, |journal| journal.mark_all_incomplete(keys))
+        };
+        self.change_journal(mark).await
     }
 
-    async fn change_journal(&self, change: JournalChange) -> Result<(), StorageError> {
+    /// Runs `change` on a file thread, so that it cannot outlast the engine.
+    async fn change_journal(
+        &self,
+        change: impl FnOnce(&SharedJournal) -> Result<(), StorageError> + Send + 'static,
+    ) -> Result<(), StorageError> {
         let (done, result) = oneshot::channel();
-        self.inner.file_tasks.submit(0, FileTask::ChangeJournal(change, done));
+        let task = move |journal: &SharedJournal| _ = done.send(change(journal));
+        self.inner.file_tasks.submit(0, FileTask::ChangeJournal(JournalChange(Box::new(task))));
         let stopped = || io("write to", &self.inner.config.dir)(io::Error::other("the node stops"));
         result.await.unwrap_or_else(|_| Err(stopped()))
     }

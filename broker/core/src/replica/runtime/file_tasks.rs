@@ -5,10 +5,11 @@
 //! queues are bounded by the replicas: each has at most one discard in progress, and one checkpoint
 //! per sealed segment.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 
-use highwater_storage::{HardStateJournal, LogReader, ReplicaProgress, StorageError};
+use highwater_storage::{HardStateJournal, LogReader, ReplicaProgress};
 use highwater_wire::internal::ReplicaCheckpoint;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -17,7 +18,6 @@ use super::input::{Input, Queue};
 use crate::locks::RankedLock;
 use crate::replica::core::{DiscardRequest, DiscardedSegments};
 use crate::replica::files::checkpoint::ReplicaFiles;
-use crate::replica::files::runs::JournalChange;
 
 /// Number of threads. They mostly wait for the disk, since removing a file can take milliseconds.
 const THREADS: usize = 4;
@@ -28,6 +28,15 @@ const BATCH_MAX: usize = 32;
 /// The hard-state journal, shared by the workers, the syncers and the file threads.
 pub(crate) type SharedJournal = RankedLock<Mutex<HardStateJournal>>;
 
+/// A function that writes to the journal, and reports the result itself.
+pub(crate) struct JournalChange(pub(crate) Box<dyn FnOnce(&SharedJournal) + Send>);
+
+impl fmt::Debug for JournalChange {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("JournalChange")
+    }
+}
+
 /// A background file operation.
 #[derive(Debug)]
 pub(crate) enum FileTask {
@@ -37,8 +46,8 @@ pub(crate) enum FileTask {
     Discard { group: u64, discard: Box<DiscardRequest>, worker: Arc<dyn Queue> },
     /// Record the progress of replicas in the journal, by journal key.
     RecordProgress(Vec<(u64, ReplicaProgress)>),
-    /// Make a change to the journal durable, and send the result.
-    ChangeJournal(JournalChange, oneshot::Sender<Result<(), StorageError>>),
+    /// Change the journal.
+    ChangeJournal(JournalChange),
     /// Remove files that are no longer used.
     Remove(DiscardedSegments),
     /// Signal the sender once all earlier tasks are done.
@@ -109,7 +118,7 @@ pub(crate) fn run_batch(
                     return false;
                 }
             }
-            FileTask::ChangeJournal(change, done) => _ = done.send(change.store(journal)),
+            FileTask::ChangeJournal(change) => change.0(journal),
             FileTask::Remove(discarded) => discarded.remove_files(),
             FileTask::Barrier(done) => {
                 discards.store();

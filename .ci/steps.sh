@@ -19,7 +19,7 @@ quick_tier=(fmt lists scripts clippy lints unit)
 checks=(
     rebuilds test portable machine upgrade
     samples libraries objectstorage storeddata packages archive compose console http
-    flights powerloss chaos combined kafka composeflights
+    flights powerloss damage chaos combined kafka composeflights
     scripts typescript deny advisories patch clippy doc instructions
 )
 default_tier=(tools fmt lists build "${checks[@]}")
@@ -27,7 +27,7 @@ default_tier=(tools fmt lists build "${checks[@]}")
 prerequisites=(tools build release)
 full_tier=(
     "${prerequisites[@]}" fmt lists "${checks[@]}"
-    slow backups copies switches
+    slow filesystems backups copies switches
     kafkacopy kafkadiff scenarios1 scenarios2 schemasuites stores kafkasuites
     shop httpclients quotas ecosystem exactlyonce migrations avro
     apitool cross generated fuzzbuild cargoinstall crates asan tutorialbuild tutorial
@@ -39,7 +39,7 @@ lanes=(
     # The steps up to `packages` install tools that the fault runs share.
     '+build +release samples libraries objectstorage storeddata packages console http'
     '+test +packages chaos combined'
-    '+test +packages flights powerloss kafka'
+    '+test +packages flights powerloss damage kafka'
     # It takes less time than the build. In an idle lane it would starve, and then run alone.
     '+tools clippy'
     '+kafka kafkacopy kafkadiff scenarios1 scenarios2'
@@ -64,6 +64,7 @@ declare -A paths=(
     [instructions]='proto/wire/src/batch storage/src/log broker/core/src/replica/ broker/raft/'
     [flights]="$broker_paths client/"
     [powerloss]='platform/ storage/ broker/raft/ broker/core/'
+    [damage]='storage/ broker/core/ cli/src/commands/recover'
     [chaos]='platform/ storage/ broker/raft/ broker/core/ broker/features/ broker/server/src/kafka broker/server/src/service client/src/queue'
     [combined]="$broker_paths client/ cli/ deploy/prometheus/"
     [libraries]="$broker_paths client/ cli/ docs/guides/ examples/shop/"
@@ -406,6 +407,29 @@ step_powerloss() {
     local rounds=3
     ! is_brief || rounds=1
     NO_BUILD=1 scripts/power-loss --rounds "$rounds"
+}
+
+# Every kind of file, damaged in every way. The default tier takes a few cases.
+step_damage() {
+    ! is_brief || set -- --nodes 1 --sample 4
+    NO_BUILD=1 scripts/damage "$@"
+}
+
+# The storage tests and a short chaos run on other file systems than that of the temporary directory.
+step_filesystems() {
+    can_mount -t tmpfs tmpfs && can_mount_xfs && can_mount_overlay || skip 'this needs permission to mount, and xfsprogs'
+    local dir=$work/mount options status=0
+    mkdir -p "$work/overlay"/{lower,upper,work}
+    truncate -s 8G "$work/xfs" && mkfs.xfs -q -f "$work/xfs"
+    for options in '-t tmpfs tmpfs' "-o loop $work/xfs" \
+        "-t overlay -o lowerdir=$work/overlay/lower,upperdir=$work/overlay/upper,workdir=$work/overlay/work overlay"; do
+        # shellcheck disable=SC2086
+        mount $options "$dir"
+        TMPDIR=$dir cargo test --locked --quiet --package highwater-storage --tests &&
+            TMPDIR=$dir NO_BUILD=1 scripts/chaos --rounds 1 --faults 2 --clients native || status=$?
+        umount --lazy "$dir"
+        [ "$status" -eq 0 ] || return "$status"
+    done
 }
 
 # Three real processes in networks of their own: killed, stopped, cut off and half cut off, under load.

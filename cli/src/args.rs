@@ -36,13 +36,13 @@ pub(crate) use backup::{
     Backup, BackupLocation, CreateBackup, CredentialSource, Prune, Restore, RestoreTopic,
     RunChoice, StoreArgs,
 };
-pub(crate) use cluster::{BalanceMode, Cluster};
+pub(crate) use cluster::{BalanceMode, Cluster, LostEvents};
 pub(crate) use consume::{Consume, PositionOrFormat};
 pub(crate) use dead_letters::{GroupLetterArgs, LetterArgs};
 pub(crate) use mirror::{Mirror, MirrorDefinition, MirrorStop};
 pub(crate) use produce::{ColumnType, CsvArgs, Input, Produce};
 pub(crate) use queue::{ConsumeQueue, MessageArgs, Queue};
-pub(crate) use remote::{ListRemote, Remote, TakeOverRemote};
+pub(crate) use remote::{ListRemote, RebuildManifest, Remote, TakeOverRemote};
 pub(crate) use schedule::{Schedule, ScheduleArgs};
 pub(crate) use schema::{Schema, SchemaFile, SchemaImport};
 pub(crate) use transaction::{Transaction, TransactionFilterArgs};

@@ -15,6 +15,7 @@ mod finalize;
 mod group;
 mod health;
 mod losses;
+mod lost_events;
 mod mirror;
 mod missing;
 mod nodes;
@@ -27,6 +28,7 @@ mod recover;
 mod remote;
 mod remote_list;
 mod remote_owner;
+mod remote_rebuild;
 mod schedule;
 mod schema;
 mod service;
@@ -144,6 +146,7 @@ impl Session {
     fn builder(&self) -> Result<ClientBuilder, Failure> {
         let builder =
             self.profile.builder()?.client_id("broker-cli").on_routing_notice(print_routing_notice);
+        let builder = builder.on_lost_events(|lost| output::notice(&format!("warning: {lost}")));
         Ok(builder.connect_timeout(self.timeout).request_timeout(self.timeout))
     }
 
@@ -307,6 +310,7 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
             }
             recover::run(session, topic.as_deref().zip(partition), from, choice).await
         }
+        Cluster::LostEvents(args) => lost_events::run(session, args).await,
         Cluster::Members => cluster::members(session).await,
         Cluster::TransferLeader { topic, partition, to } => {
             cluster::transfer_leader(session, &topic, partition, to).await

@@ -12,6 +12,7 @@ use crate::connections::RoutingNotice;
 use crate::credentials::{AuthHeader, Credentials};
 use crate::env::Env;
 use crate::error::ConnectError;
+use crate::lost_events::LostEvents;
 
 /// The default port of a broker's gRPC listener.
 pub const DEFAULT_PORT: u16 = 7420;
@@ -70,6 +71,7 @@ pub(crate) struct ClientConfig {
     /// The credentials sent with every call.
     pub(crate) authorization: Option<AuthHeader>,
     pub(crate) on_routing_notice: Option<fn(&RoutingNotice)>,
+    pub(crate) on_lost_events: Option<fn(&LostEvents)>,
 }
 
 /// Builds a [`Client`](crate::Client).
@@ -109,6 +111,7 @@ impl Default for ClientBuilder {
             tls: None,
             authorization: None,
             on_routing_notice: None,
+            on_lost_events: None,
         };
         let servers = format!("127.0.0.1:{DEFAULT_PORT}");
         Self { servers, tls: TlsFiles::default(), credentials: None, config }
@@ -239,6 +242,13 @@ impl ClientBuilder {
     /// block.
     pub fn on_routing_notice(mut self, report: fn(&RoutingNotice)) -> Self {
         self.config.on_routing_notice = Some(report);
+        self
+    }
+
+    /// Sets a function that is called when a consumer skips [`LostEvents`], which the client also
+    /// logs. It must not block.
+    pub fn on_lost_events(mut self, report: fn(&LostEvents)) -> Self {
+        self.config.on_lost_events = Some(report);
         self
     }
 

@@ -417,6 +417,7 @@ mod tests {
             authorization: None,
             registers_schemas: true,
             on_routing_notice: None,
+            on_lost_events: None,
         }
     }
 

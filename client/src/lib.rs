@@ -105,6 +105,7 @@ mod error;
 pub mod event;
 mod group;
 pub mod inspection;
+mod lost_events;
 mod metadata;
 pub mod mirror;
 mod opening;
@@ -158,6 +159,7 @@ pub use highwater_wire::isolation::Isolation;
 pub use highwater_wire::{
     bounded, duration, escape, event_json, pem, quantity, timestamp, topic_patterns, typed, views,
 };
+pub use lost_events::{LostEvents, SetAsideCopies, SetAsideCopy};
 pub use operate::{
     Copies, FeatureLevelChange, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy,
 };

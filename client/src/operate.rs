@@ -58,7 +58,8 @@ pub struct Copies {
     pub uploaded: Option<UploadedCopy>,
     /// Why the store's contents are unknown, if they are.
     pub store_error: Option<String>,
-    /// For a partition: what a recovery from each node with a readable copy does.
+    /// What a recovery from each node with a usable copy does. For the metadata, only copies that
+    /// are damaged or in conflict have a plan.
     pub plans: Vec<RecoveryPlan>,
     /// For a listing of the metadata's copies: what the responding node's metadata lacks.
     pub unknown_uploads: Vec<UnknownUploads>,

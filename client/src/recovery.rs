@@ -1,5 +1,6 @@
 //! Recovery after the loss of a majority, with the object store as one of the copies.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use highwater_wire::v1;
@@ -40,7 +41,7 @@ pub struct UploadedCopy {
     pub leader_epoch: u64,
 }
 
-/// What a partition's recovery from one node does.
+/// What a recovery from one node does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecoveryPlan {
@@ -54,6 +55,16 @@ pub struct RecoveryPlan {
     pub warnings: Vec<String>,
     /// Why the recovery fails with this [`UploadsChoice`], if it does.
     pub obstacle: Option<String>,
+    /// Whether the node's copy is damaged, so that only its intact part is kept.
+    pub is_salvage: bool,
+    /// The offsets whose events a salvage loses. Readers get a gap there.
+    pub lost: Vec<Range<i64>>,
+    /// The offsets of transactions whose outcome a salvage cannot tell. They become gaps too.
+    pub withheld: Vec<Range<i64>>,
+    /// If the copies conflict, the first offset at which they may differ.
+    pub conflict_offset: Option<i64>,
+    /// Whether the node leads the side of a conflict that keeps serving.
+    pub is_serving: bool,
 }
 
 /// Partitions that have objects in the store, but are not in a node's metadata.
@@ -66,6 +77,12 @@ pub struct UnknownUploads {
     pub topic: Option<String>,
     /// The partitions.
     pub partitions: Vec<u32>,
+}
+
+/// Returns the options of a call for which a node may read a whole replica.
+pub(crate) fn slow_call(admin: &Admin, retry_mode: RetryMode) -> CallOptions<'static> {
+    let timeout = admin.client.shared.config.request_timeout.max(TIMEOUT_MIN);
+    CallOptions { retry_mode, ..CallOptions::waiting(timeout) }
 }
 
 impl Admin {
@@ -90,21 +107,25 @@ impl Admin {
         });
         let retry_mode =
             if from_node.is_some() { RetryMode::IfNotApplied } else { RetryMode::Always };
-        let timeout = self.client.shared.config.request_timeout.max(TIMEOUT_MIN);
-        let options = CallOptions { retry_mode, ..CallOptions::waiting(timeout) };
-        let response = match self.call_with(options, request).await {
+        let response = match self.call_with(slow_call(self, retry_mode), request).await {
             Err(error) if error.code() == Code::Unimplemented && choice == UploadsChoice::Fail => {
                 return Ok(Copies::of_replicas(self.call(retry_mode, target).await?));
             }
             response => response?.into_inner(),
         };
         let non_empty = |text: String| (!text.is_empty()).then_some(text);
+        let ranges = |all: &[v1::LostOffsets]| all.iter().map(|it| it.start..it.end).collect();
         let plans = response.plans.into_iter().map(|plan| RecoveryPlan {
             node: plan.node_id,
             end_offset: plan.end_offset,
             continues_uploads: plan.continues_uploads,
             warnings: plan.warnings,
             obstacle: non_empty(plan.obstacle),
+            is_salvage: plan.is_salvage,
+            lost: ranges(&plan.lost),
+            withheld: ranges(&plan.withheld),
+            conflict_offset: plan.conflict_offset,
+            is_serving: plan.is_serving,
         });
         let unknown = response.unknown_uploads.into_iter().map(|unknown| UnknownUploads {
             topic_id: unknown.topic_id,

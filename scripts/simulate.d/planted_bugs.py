@@ -1,4 +1,4 @@
-"""Plants bugs in a copy of the product code, and requires that the cluster simulator finds each.
+"""Plants bugs in a copy of the product code, and requires that a simulator finds each.
 
 The copy is built once, with every bug behind a switch that an environment variable turns on.
 """
@@ -16,6 +16,9 @@ ROOT = Path(__file__).resolve().parents[2]
 SOURCES = Path("broker/core/src/cluster")
 SWITCH = "HIGHWATER_PLANTED_BUG"
 TEST = "cluster::simulation::tests::cluster_looks_after_itself_under_any_fault"
+AGREEMENT = "replica::core::agreement_tests::replicas_agree_or_report_a_conflict_after_any_restores"
+# The invariants that another simulator than the cluster's checks.
+OTHER_TESTS = {"A1": AGREEMENT, "A2": "runs::tests::directory_has_gone_back", "A3": AGREEMENT}
 SEEDS_MAX = 2000
 SEEDS_PER_RUN = 20
 
@@ -118,6 +121,27 @@ BUGS = [
         "false",
     ),
     Bug("C6", "a replacement fills a disk", "placement/moves.rs", "Room::Safe", "Room::Minimal"),
+    Bug(
+        "A1",
+        "a digest ignores the entries",
+        "../replica/state/digests.rs",
+        "fold(fold(term.digest, time << 8 | u64::from(meta.kind)), contents)",
+        "term.digest",
+    ),
+    Bug(
+        "A2",
+        "a snapshot of the current run goes unnoticed",
+        "membership/runs.rs",
+        "own.progress < reported.progress",
+        "false",
+    ),
+    Bug(
+        "A3",
+        "a snapshot replaces conflicting entries",
+        "../replica/core/agreement.rs",
+        "self.first_difference(&snapshot.digests)",
+        "None",
+    ),
 ]
 
 
@@ -150,7 +174,7 @@ def copy_with_bugs(tree: Path) -> None:
         (tree / path).write_text(source)
 
 
-def simulate(tree: Path, bug_name: str, first: int) -> "subprocess.CompletedProcess[str]":
+def simulate(tree: Path, test: str, bug_name: str, first: int) -> "subprocess.CompletedProcess[str]":
     settings = {
         "CARGO_TARGET_DIR": str(ROOT / "target" / "planted-bugs"),
         "RUSTFLAGS": "--cfg highwater_minimal",
@@ -158,7 +182,7 @@ def simulate(tree: Path, bug_name: str, first: int) -> "subprocess.CompletedProc
         "HIGHWATER_SIMULATION_SEEDS": str(SEEDS_PER_RUN),
         SWITCH: bug_name,
     }
-    command = ["cargo", "test", "--locked", "-p", "highwater-broker-core", "--lib", "--", TEST]
+    command = ["cargo", "test", "--locked", "-p", "highwater-broker-core", "--lib", "--", test]
     environment = {**os.environ, **settings}
     return subprocess.run(
         command, cwd=tree, env=environment, capture_output=True, text=True, check=False
@@ -168,8 +192,9 @@ def simulate(tree: Path, bug_name: str, first: int) -> "subprocess.CompletedProc
 def find(tree: Path, bug: Bug) -> bool:
     """Runs seeds until the oracle of the bug's invariant fails. Others may fail first."""
     failure = re.compile(rf"\b({bug.invariant}: .*)\n(?: +(?:left|right): .*\n)*seed (\d+) fails")
+    test = OTHER_TESTS.get(bug.invariant, TEST)
     for first in range(1, SEEDS_MAX, SEEDS_PER_RUN):
-        if found := failure.search(simulate(tree, bug.name, first).stdout):
+        if found := failure.search(simulate(tree, test, bug.name, first).stdout):
             print(f"{bug.name}: seed {found[2]}, {found[1][:100]}", flush=True)
             return True
     print(f"{bug.name}: NOT FOUND in {SEEDS_MAX} seeds", flush=True)
@@ -180,11 +205,12 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="highwater-planted-bugs.") as folder:
         tree = Path(folder)
         copy_with_bugs(tree)
-        without_bug = simulate(tree, "", 1)
-        if " 1 passed" not in without_bug.stdout:
-            print(without_bug.stdout, without_bug.stderr, file=sys.stderr)
-            print("error: the simulator fails without a bug", file=sys.stderr)
-            return 1
+        for test in {TEST, *OTHER_TESTS.values()}:
+            without_bug = simulate(tree, test, "", 1)
+            if " 1 passed" not in without_bug.stdout:
+                print(without_bug.stdout, without_bug.stderr, file=sys.stderr)
+                print(f"error: {test} fails without a bug", file=sys.stderr)
+                return 1
         missed = [bug for bug in BUGS if not find(tree, bug)]
     return 1 if missed else 0
 

@@ -37,6 +37,11 @@ pub use log::{
     RecoveryReport, RecycledFiles, Repair, ScrubStep, SegmentInfo, StagedCompaction, StagedStart,
     StoredEntry, SyncPoint, SyncedTree, sync_group,
 };
+#[doc(hidden)]
+pub use log::{
+    DamagedCompacted,
+    salvage::{DamagedLog, Hole, Piece, Visit},
+};
 pub use mapping::exit_on_read_fault;
 pub use reserve::DiskReserve;
 pub use small_file::{LatestVersion, StagedFile, StagedVersion, read_small_file, write_small_file};

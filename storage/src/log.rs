@@ -1,11 +1,11 @@
 //! A partition's log: numbered entries in segments, one writer, any number of readers.
 //!
 //! `Log` is the writer. It owns the directory, appends, rolls, truncates and tracks what is
-//! durable. The caller syncs appends with a `SyncPoint`. Payloads are opaque. Opening a log is
-//! implemented in `recovery`.
+//! durable. The caller syncs appends with a `SyncPoint`. Payloads are opaque. `recovery` opens one.
 
 mod active;
 mod compacted;
+mod creation;
 mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -18,6 +18,7 @@ mod prefix;
 mod reader;
 mod recovery;
 mod repair;
+pub(crate) mod salvage;
 mod scan;
 mod scrub;
 mod segment;
@@ -37,7 +38,7 @@ use std::sync::Arc;
 
 pub use compacted::{
     Compacted, CompactedManifest, CompactedReader, CompactedReceiver, CompactedSegment,
-    CompactedWriter, FileRange, StagedCompaction,
+    CompactedWriter, DamagedCompacted, FileRange, StagedCompaction,
 };
 pub(crate) use frame::mix;
 pub use open_sealed::OpenSealed;
@@ -94,40 +95,6 @@ pub struct Log {
 }
 
 impl Log {
-    /// Durably creates `dir` and a log in it that starts at `start`. Returns `AlreadyExists` if
-    /// there is a log. Leftovers of an interrupted creation are replaced.
-    pub fn create(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        start: LogStart,
-        options: LogOptions,
-    ) -> Result<Self, StorageError> {
-        let start = LogStart { first_index: start.first_index.max(1), ..start };
-        let next_sequence = recovery::prepare_creation(&*disk, dir)?;
-        // Logs on a node differ in directory, and successive logs in a directory differ in first
-        // sequence. Hashing both distinguishes their frames without a random number.
-        let path_hash =
-            dir.as_os_str().as_encoded_bytes().iter().fold(next_sequence, |hash, byte| {
-                mix(hash ^ u64::from(*byte)).wrapping_add(0x9E37_79B9_7F4A_7C15)
-            });
-        let identity = mix(path_hash ^ mix(start.first_index) ^ start.next_offset.rotate_left(32));
-        let header = SegmentHeader {
-            log_identity: identity,
-            sequence: next_sequence,
-            start,
-            durable_index: start.first_index - 1,
-            resets: true,
-            recycled: false,
-        };
-        let active = ActiveSegment::create(&*disk, dir, header, &options)
-            .map_err(|failure| failure.error)?;
-        active.file.sync().io_context("sync", &active.segment.path)?;
-        recovery::sync_dir_and_parents(&*disk, dir)?;
-        let mut state = State::new(start);
-        state.push_segment(Arc::clone(&active.segment), &Scan::empty(start));
-        Ok(Self::assemble(disk, dir, options, identity, active, next_sequence + 1, state))
-    }
-
     /// Opens the log in `dir`, or returns `NotFound`.
     ///
     /// A torn tail is truncated and reported. Any other damage is `Corrupt`, and nothing is

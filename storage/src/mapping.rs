@@ -60,8 +60,12 @@ pub(crate) struct Mapping {
 
 impl Mapping {
     /// Maps the first `len` bytes (at least 1) of `file`. The file may be shorter and grow later.
-    pub(crate) fn new(file: &File, len: usize, all: &Arc<MappedFiles>) -> io::Result<Self> {
-        let metadata = file.metadata()?;
+    pub(crate) fn new(
+        file: &File,
+        metadata: &Metadata,
+        len: usize,
+        all: &Arc<MappedFiles>,
+    ) -> io::Result<Self> {
         let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
         let file = (metadata.dev(), metadata.ino());
         *all.0.lock().entry(file).or_default() += 1;
@@ -172,7 +176,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("segment");
         std::fs::write(&path, [7; 8192]).unwrap();
-        let mapping = Mapping::new(&File::open(&path).unwrap(), 8192, &Arc::default()).unwrap();
+        let file = File::open(&path).unwrap();
+        let mapping =
+            Mapping::new(&file, &file.metadata().unwrap(), 8192, &Arc::default()).unwrap();
         let slice = mapping.slice(5000, 100);
         let mut buffer = [0; PATH_BUFFER_BYTES];
         let found = platform().mapped_path(slice.as_ptr() as usize, &mut buffer);

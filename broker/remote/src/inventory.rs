@@ -226,8 +226,10 @@ impl StoredPartition {
             if ours.name == theirs.name {
                 return Ok(true);
             }
-            let ours = self.batch_at(store, ours, offset).await?;
-            if let Some((ours, theirs)) = ours.zip(self.batch_at(store, theirs, offset).await?) {
+            let ours = batch_at(store, &self.directory, ours, offset).await?;
+            if let Some((ours, theirs)) =
+                ours.zip(batch_at(store, &self.directory, theirs, offset).await?)
+            {
                 return Ok(ours == theirs);
             }
         }
@@ -245,49 +247,9 @@ impl StoredPartition {
         match object_at(&history.manifest, offset) {
             None => Ok(None),
             Some(object) if object.end_offset == offset + 1 => Ok(Some(object.last_epoch)),
-            Some(object) => Ok(self.index(store, object).await?.map(|it| it.epoch_at(offset))),
-        }
-    }
-
-    /// Returns the batch that contains `offset` and its leader epoch, unless the object is damaged.
-    async fn batch_at(
-        &self,
-        store: &dyn Store,
-        object: &ListedObject,
-        offset: u64,
-    ) -> Result<Option<(Bytes, u64)>, StoreError> {
-        let Some(index) = self.index(store, object).await? else { return Ok(None) };
-        let Some(block) = index.blocks.iter().find(|it| it.offsets.contains(&offset)) else {
-            return Ok(None);
-        };
-        let bytes = self.get_range(store, object, block.bytes.clone()).await?;
-        let bytes = bytes.filter(|bytes| block.verify(bytes).is_ok());
-        let batches = bytes.and_then(|bytes| block.batches(bytes).ok()).unwrap_or_default();
-        let batch = batches.into_iter().find(|batch| batch.offsets().contains(&offset));
-        Ok(batch.map(|batch| (batch.bytes, index.epoch_at(offset))))
-    }
-
-    async fn index(
-        &self,
-        store: &dyn Store,
-        object: &ListedObject,
-    ) -> Result<Option<ObjectIndex>, StoreError> {
-        let bytes = self.get_range(store, object, object.index_range()).await?;
-        Ok(bytes.and_then(|bytes| ObjectIndex::decode(object, &bytes).ok()))
-    }
-
-    /// Returns `None` if the object is missing or truncated.
-    async fn get_range(
-        &self,
-        store: &dyn Store,
-        object: &ListedObject,
-        range: Range<u64>,
-    ) -> Result<Option<Bytes>, StoreError> {
-        match store.get_range(&object.name.key(&self.directory, Kind::Object), range).await {
-            Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Corrupt) => {
-                Ok(None)
+            Some(object) => {
+                Ok(index(store, &self.directory, object).await?.map(|it| it.epoch_at(offset)))
             }
-            result => result.map(Some),
         }
     }
 
@@ -317,5 +279,45 @@ impl StoredPartition {
     /// Whether a corrupt manifest is newer than all readable ones.
     pub fn is_newest_manifest_corrupt(&self) -> bool {
         self.corrupt_manifests.iter().any(|(name, _)| name.generation >= self.newest_generation)
+    }
+}
+
+/// Returns the batch that contains `offset` and its leader epoch, unless the object is damaged.
+pub async fn batch_at(
+    store: &dyn Store,
+    directory: &str,
+    object: &ListedObject,
+    offset: u64,
+) -> Result<Option<(Bytes, u64)>, StoreError> {
+    let Some(index) = index(store, directory, object).await? else { return Ok(None) };
+    let Some(block) = index.blocks.iter().find(|it| it.offsets.contains(&offset)) else {
+        return Ok(None);
+    };
+    let bytes = get_range(store, directory, object, block.bytes.clone()).await?;
+    let bytes = bytes.filter(|bytes| block.verify(bytes).is_ok());
+    let batches = bytes.and_then(|bytes| block.batches(bytes).ok()).unwrap_or_default();
+    let batch = batches.into_iter().find(|batch| batch.offsets().contains(&offset));
+    Ok(batch.map(|batch| (batch.bytes, index.epoch_at(offset))))
+}
+
+async fn index(
+    store: &dyn Store,
+    directory: &str,
+    object: &ListedObject,
+) -> Result<Option<ObjectIndex>, StoreError> {
+    let bytes = get_range(store, directory, object, object.index_range()).await?;
+    Ok(bytes.and_then(|bytes| ObjectIndex::decode(object, &bytes).ok()))
+}
+
+/// Returns `None` if the object is missing or truncated.
+async fn get_range(
+    store: &dyn Store,
+    directory: &str,
+    object: &ListedObject,
+    range: Range<u64>,
+) -> Result<Option<Bytes>, StoreError> {
+    match store.get_range(&object.name.key(directory, Kind::Object), range).await {
+        Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Corrupt) => Ok(None),
+        result => result.map(Some),
     }
 }

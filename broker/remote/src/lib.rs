@@ -9,8 +9,11 @@ pub mod format;
 pub mod inventory;
 mod memory;
 #[cfg(feature = "s3")]
+pub mod rebuild;
 mod s3;
 mod store;
+#[cfg(test)]
+mod test_writer;
 
 pub use config::{Credentials, StoreConfig, StoreUrl};
 pub use diagnosis::{Check, check_conditional_writes, diagnose};

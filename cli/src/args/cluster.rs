@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use clap::{ArgGroup, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
 use crate::output::parse_duration;
@@ -148,9 +148,11 @@ pub(crate) enum Cluster {
         #[arg(long)]
         wait: bool,
     },
-    /// Recover partitions, or the cluster's metadata, from a surviving copy after a majority of
-    /// the replicas is permanently lost. A tiered partition continues from the object store if that
-    /// has more. Without --from or --all, only lists the copies.
+    /// Recover partitions, or the cluster's metadata, from one copy: after a majority of the
+    /// replicas is permanently lost or damaged, or if replicas conflict.
+    ///
+    /// A damaged copy keeps every intact event. A tiered partition continues from the object store
+    /// if that has more. Without --from or --all, only lists the copies and what each would lose.
     #[command(group = ArgGroup::new("lost").required(true).args(["partition", "all", "metadata"]))]
     Recover {
         /// Topic name.
@@ -158,8 +160,9 @@ pub(crate) enum Cluster {
         /// Partition number.
         #[arg(short = 'p', long, requires = "topic")]
         partition: Option<u32>,
-        /// Recover every partition without a leader, in the topic or else in the whole cluster,
-        /// each from its most complete copy. If all nodes are up, this includes the metadata.
+        /// Recover every partition that has no leader or is in conflict, in the topic or else in
+        /// the whole cluster. Each keeps the side that serves, or else its most complete copy. If
+        /// all nodes are up, this includes the metadata.
         #[arg(long)]
         all: bool,
         /// With --all, only list the copies that would be used.
@@ -178,6 +181,11 @@ pub(crate) enum Cluster {
         #[arg(long, value_name = "NODE")]
         from: Option<u64>,
     },
+    /// List the replicas that were set aside, or print the events that their partition lacks.
+    ///
+    /// With -p, it prints one JSON object per event, which 'produce --input json' accepts. Events of
+    /// transactions that were not committed are left out.
+    LostEvents(LostEvents),
     /// Show the moves that would spread replicas and leaders evenly.
     ///
     /// One run starts up to 10,000 moves. After a timeout some may have started, and you can repeat
@@ -191,4 +199,22 @@ pub(crate) enum Cluster {
         #[arg(long, conflicts_with = "execute")]
         cancel: bool,
     },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct LostEvents {
+    /// Topic name, or the ID of a topic that the cluster no longer knows.
+    pub(crate) topic: Option<String>,
+    /// Print the events of this partition.
+    #[arg(short = 'p', long, requires = "topic")]
+    pub(crate) partition: Option<u32>,
+    /// Use only the copies on this node.
+    #[arg(long, value_name = "NODE")]
+    pub(crate) node: Option<u64>,
+    /// Use only the copy in this directory, as listed.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) directory: Option<String>,
+    /// Print from this offset. Default: the first that the partition may lack.
+    #[arg(long, requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
+    pub(crate) offset: Option<i64>,
 }

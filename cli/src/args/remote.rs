@@ -10,6 +10,11 @@ pub(crate) enum Remote {
     Check,
     /// List the tiered topics in a store, and the commands that restore them. Needs no cluster.
     List(ListRemote),
+    /// Replace a partition's lost or corrupt manifest with one that lists its objects.
+    ///
+    /// Downloads and verifies every object, with the AWS_* variables of this shell. Fails if two
+    /// objects have different events at one offset. The retention of the events starts again.
+    RebuildManifest(RebuildManifest),
     /// Show the local and remote part of each tiered partition, its uploads and its last scrub.
     ///
     /// An upload's state is ok, retrying, stalled, paused or unknown. A scrub's is ok, damaged,
@@ -27,6 +32,24 @@ pub(crate) struct TakeOverRemote {
     /// Count the objects that would be deleted, without changing anything.
     #[arg(long)]
     pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RebuildManifest {
+    /// The manifest's key, as 'remote status' names it. If the partition's replicas are lost too,
+    /// its directory: CLUSTER-ID/TOPIC-ID/PARTITION.
+    pub(crate) key: String,
+    /// The cluster's remote.url. With this option, the command needs no cluster.
+    #[arg(long)]
+    pub(crate) url: Option<String>,
+    /// Give up the objects before this offset.
+    #[arg(long, value_name = "OFFSET", default_value_t = 0, hide_default_value = true)]
+    pub(crate) start_offset: u64,
+    /// Show the result without storing it.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) store: StoreArgs,
 }
 
 #[derive(Debug, Args)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_remote::format::FormatError;
+use highwater_remote::rebuild::{RebuildError, Rebuilt, Request, rebuild};
 use highwater_remote::{Credentials, ETag, ErrorKind, Store, StoreConfig, StoreError};
 
 use super::{Damage, ReadError};
@@ -66,7 +67,14 @@ impl Remote {
         Self { store: Arc::new(store.clone()), url: "s3://test".to_owned(), backoff_seconds: &[] }
     }
 
-    pub(super) async fn put(&self, key: &str, bytes: Bytes) -> Result<ETag, StoreError> {
+    pub(crate) async fn rebuild_manifest(
+        &self,
+        request: &Request<'_>,
+    ) -> Result<Rebuilt, RebuildError> {
+        rebuild(&*self.store, request).await
+    }
+
+    pub(crate) async fn put(&self, key: &str, bytes: Bytes) -> Result<ETag, StoreError> {
         self.retry(|| self.store.put(key, bytes.clone())).await
     }
 

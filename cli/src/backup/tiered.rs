@@ -106,7 +106,9 @@ pub(crate) async fn find(remote: Remote, selection: Selection<'_>) -> Result<Fou
         let message =
             format!("topic {} has no readable manifest, and may be '{name}': {damage}", unknown.id);
         match named.as_slice() {
-            [] => return Err(Failure::error(message).hint("put back a copy of a manifest")),
+            [] => return Err(Failure::error(message).hint(
+                "put back a copy of a manifest, or see 'broker-cli remote rebuild-manifest --help'",
+            )),
             [topic] if unknown.may_succeed(topic) => {
                 let hint = format!("to restore {}, add --id {}", topic.describe(), topic.id);
                 return Err(Failure::error(message).hint(hint));

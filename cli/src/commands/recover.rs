@@ -4,6 +4,8 @@
 
 pub(super) mod all;
 
+use std::ops::Range;
+
 use highwater_client::{Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice, escape};
 use serde::Serialize;
 
@@ -12,6 +14,7 @@ use crate::failure::Failure;
 use crate::output::{self, human_bytes, list, table};
 
 const METADATA: &str = "the cluster's metadata";
+const LOST_EVENTS_HINT: &str = "'broker-cli cluster lost-events' lists the copies that were set aside, and prints their events";
 
 /// What the loss of an internal topic's last records means to applications.
 const INTERNAL_LOSSES: [(&str, &str); 4] = [
@@ -32,7 +35,7 @@ struct CopiesView {
     silent_nodes: Vec<u64>,
     #[serde(flatten)]
     store: StoreView,
-    /// For a tiered partition: what a recovery from each node does.
+    /// What a recovery from each node does, if that is more than to continue from its copy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     plans: Vec<PlanView>,
     /// For the metadata: the partitions in the store that it lacks.
@@ -65,6 +68,35 @@ struct PlanView {
     continues_uploads: bool,
     warnings: Vec<String>,
     error: Option<String>,
+    #[serde(flatten)]
+    loss: LossView,
+}
+
+/// What a salvage or a conflict gives up.
+#[derive(Debug, Default, Serialize)]
+struct LossView {
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    salvage: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lost_offsets: Vec<Range<i64>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    withheld_offsets: Vec<Range<i64>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    conflict_offset: Option<i64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    serving: bool,
+}
+
+impl From<&RecoveryPlan> for LossView {
+    fn from(plan: &RecoveryPlan) -> Self {
+        Self {
+            salvage: plan.is_salvage,
+            lost_offsets: plan.lost.clone(),
+            withheld_offsets: plan.withheld.clone(),
+            conflict_offset: plan.conflict_offset,
+            serving: plan.is_serving,
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -118,8 +150,10 @@ impl From<Copies> for CopiesView {
             damage: copy.damage,
         };
         let store = StoreView::new(&copies);
-        let is_tiered = |plan: &RecoveryPlan| store.uploaded.is_some() || !plan.warnings.is_empty();
-        let plans = copies.plans.into_iter().filter(is_tiered).map(|plan| PlanView {
+        let is_notable =
+            |plan: &RecoveryPlan| store.uploaded.is_some() || !plan.warnings.is_empty();
+        let plans = copies.plans.into_iter().filter(is_notable).map(|plan| PlanView {
+            loss: LossView::from(&plan),
             node: plan.node,
             end_offset: plan.end_offset,
             continues_uploads: plan.continues_uploads,
@@ -195,6 +229,9 @@ pub(crate) async fn run(
     };
     output::notice(&format!("{name} was recovered from {source}; {next}"));
     caveat.iter().for_each(|caveat| output::notice(caveat));
+    if plan_from(&recovered, from).is_some_and(|plan| sets_events_aside(plan, lost)) {
+        output::notice(LOST_EVENTS_HINT);
+    }
     show(session, recovered.into())
 }
 
@@ -202,7 +239,7 @@ pub(crate) async fn run(
 fn describe_recovery(name: &str, from: u64, copies: &Copies, topics: &[&str]) -> String {
     describe_choice(name, from, copies)
         + &caveat(copies, from).map_or_else(String::new, |caveat| format!("; {caveat}"))
-        + &describe_uploads(copies, from)
+        + &describe_plan(copies, from)
         + &describe_loss(&copies.silent_nodes, topics)
 }
 
@@ -210,8 +247,23 @@ fn plan_from(copies: &Copies, node: u64) -> Option<&RecoveryPlan> {
     copies.plans.iter().find(|plan| plan.node == node)
 }
 
-/// Continues the confirmation prompt with what happens to uploaded events.
-fn describe_uploads(copies: &Copies, from: u64) -> String {
+/// Whether intact events may remain only in copies that are set aside.
+fn sets_events_aside(plan: &RecoveryPlan, lost: Lost<'_>) -> bool {
+    plan.conflict_offset.is_some() || (plan.is_salvage && matches!(lost, Lost::Metadata))
+}
+
+fn is_in_conflict(copies: &Copies) -> bool {
+    copies.plans.iter().any(|plan| plan.conflict_offset.is_some())
+}
+
+/// Returns the copies that are readable or can be salvaged, the most complete first.
+fn usable(copies: &Copies) -> impl Iterator<Item = &ReplicaCopy> + Clone {
+    let is_salvageable = |node| plan_from(copies, node).is_some_and(|plan| plan.is_salvage);
+    copies.copies.iter().filter(move |copy| copy.damage.is_empty() || is_salvageable(copy.node))
+}
+
+/// Continues the confirmation prompt with what the broker's plan keeps and gives up.
+fn describe_plan(copies: &Copies, from: u64) -> String {
     let mut text = String::new();
     if let Some(plan) = plan_from(copies, from) {
         if plan.continues_uploads {
@@ -231,6 +283,10 @@ fn describe_uploads(copies: &Copies, from: u64) -> String {
 
 /// Returns why the copy on node `from` may lack acknowledged data, apart from unreachable nodes.
 fn caveat(copies: &Copies, from: u64) -> Option<String> {
+    // The plan says exactly what these lose.
+    if plan_from(copies, from).is_some_and(|it| it.is_salvage || it.conflict_offset.is_some()) {
+        return None;
+    }
     let (readable, damaged): (Vec<_>, Vec<_>) =
         copies.copies.iter().partition(|copy| copy.damage.is_empty());
     if readable.iter().find(|copy| copy.node == from)?.is_set_aside {
@@ -249,15 +305,18 @@ fn rank(copy: &ReplicaCopy) -> (u64, u64) {
 
 /// Begins the confirmation prompt with the chosen copy.
 fn describe_choice(name: &str, from: u64, copies: &Copies) -> String {
-    let chosen = copies.copies.iter().find(|copy| copy.node == from);
-    let better: Vec<u64> = copies
-        .copies
-        .iter()
+    let chosen = usable(copies).find(|copy| copy.node == from);
+    let better: Vec<u64> = usable(copies)
         .filter(|copy| chosen.is_none_or(|chosen| rank(copy) > rank(chosen)))
         .map(|copy| copy.node)
         .collect();
-    let mut text = format!("resets {name} to the copy on node {from}");
-    if !better.is_empty() {
+    let mut text = match plan_from(copies, from) {
+        Some(plan) if plan.is_serving && !plan.continues_uploads => {
+            format!("keeps the side of {name} that node {from} serves")
+        }
+        _ => format!("resets {name} to the copy on node {from}"),
+    };
+    if !better.is_empty() && !is_in_conflict(copies) {
         text += &format!(", although node {} has more data", list(&better));
     }
     text
@@ -280,6 +339,7 @@ fn describe_loss(silent_nodes: &[u64], topics: &[&str]) -> String {
 
 fn show(session: &Session, copies: CopiesView) -> Result<(), Failure> {
     output::show(session.format(), &copies, |copies| {
+        let is_in_conflict = copies.plans.iter().any(|plan| plan.loss.conflict_offset.is_some());
         let rows = copies.copies.iter().map(|copy| {
             [
                 copy.node.to_string(),
@@ -288,6 +348,7 @@ fn show(session: &Session, copies: CopiesView) -> Result<(), Failure> {
                 copy.end_offset.to_string(),
                 match (copy.set_aside, copy.damage.as_str()) {
                     (_, damage) if !damage.is_empty() => damage.to_owned(),
+                    (true, _) if is_in_conflict => "in conflict, or set aside".to_owned(),
                     (true, _) => "set aside".to_owned(),
                     (false, _) => "in place".to_owned(),
                 },
@@ -308,13 +369,13 @@ fn show(session: &Session, copies: CopiesView) -> Result<(), Failure> {
     })
 }
 
-/// Describes what the table does not show about the object store.
+/// Describes what the table does not show.
 fn notes(copies: &CopiesView) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(error) = &copies.store.store_error {
         notes.push(format!("what the object store has is unknown: {error}"));
     }
-    for PlanView { node, end_offset, continues_uploads, warnings, error } in &copies.plans {
+    for PlanView { node, end_offset, continues_uploads, warnings, error, .. } in &copies.plans {
         if let Some(error) = error {
             notes.push(format!("a recovery from node {node} fails: {error}"));
             continue;

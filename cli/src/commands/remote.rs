@@ -22,6 +22,7 @@ struct StatusView {
 pub(crate) async fn run(session: &Session, subcommand: Remote) -> Result<(), Failure> {
     match subcommand {
         Remote::List(arguments) => super::remote_list::run(session, arguments).await,
+        Remote::RebuildManifest(arguments) => super::remote_rebuild::run(session, arguments).await,
         Remote::Check => {
             let admin = session.connect().await?.admin();
             // The client limits this call, which can take longer than the session's timeout.

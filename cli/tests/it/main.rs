@@ -12,6 +12,7 @@ mod certs;
 mod cluster;
 mod committed_reads;
 mod consume;
+mod damage;
 mod deletion;
 mod escapes;
 mod event_json;

@@ -66,9 +66,18 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
 
 /// Starts a cluster, and returns its data directories too.
 pub(crate) async fn start_with_dirs(nodes: usize) -> (highwater_testing::Cluster, Vec<PathBuf>) {
+    start_with(nodes, |_| {}).await
+}
+
+pub(crate) async fn start_with(
+    nodes: usize,
+    configure: impl Fn(&mut highwater_broker::Config) + Send + Sync + 'static,
+) -> (highwater_testing::Cluster, Vec<PathBuf>) {
     let (sender, dirs) = mpsc::channel();
-    let builder = highwater_testing::Cluster::builder().nodes(nodes);
-    let builder = builder.configure(move |it| sender.send(it.node.data_dir.clone()).expect("open"));
+    let builder = highwater_testing::Cluster::builder().nodes(nodes).configure(move |config| {
+        configure(config);
+        sender.send(config.node.data_dir.clone()).expect("open");
+    });
     (builder.start().await, dirs.try_iter().collect())
 }
 

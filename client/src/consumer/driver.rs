@@ -28,6 +28,7 @@ use crate::consumer::cursor::Cursor;
 use crate::consumer::queue::{ByteBudget, Chunk, Command, Item, ReadState, ReadStates, Seek};
 use crate::consumer::stream::{Stream, StreamEvent};
 use crate::error::{ConsumeError, Refusal, reason};
+use crate::lost_events;
 use crate::metadata::{Leader, TopicView};
 use crate::refresher::{Refresher, earliest};
 use crate::types::Start;
@@ -530,7 +531,14 @@ impl Driver {
                 if batches.is_empty() {
                     return;
                 }
-                let partition = number;
+                let (config, partition) = (&self.client.shared.config, number);
+                lost_events::report(
+                    config.on_lost_events,
+                    &self.settings.topic,
+                    partition,
+                    from,
+                    &batches,
+                );
                 let chunk = Chunk { partition, generation, from, next_offset, batches, buffered };
                 // The application may have dropped the subscription.
                 _ = self.items.send(Item::Chunk(chunk));

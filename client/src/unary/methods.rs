@@ -141,6 +141,8 @@ methods! {
         -> ShareGroupServiceListConfigsResponse;
     ShareGroupService.UpdateConfig(ShareGroupServiceUpdateConfigRequest)
         -> ShareGroupServiceUpdateConfigResponse;
+    SetAsideService.List(ListSetAsideRequest) -> ListSetAsideResponse;
+    SetAsideService.Read(ReadSetAsideRequest) -> ReadSetAsideResponse;
     TopicService.Create(TopicServiceCreateRequest) -> TopicServiceCreateResponse;
     TopicService.Delete(TopicServiceDeleteRequest) -> TopicServiceDeleteResponse;
     TopicService.Get(TopicServiceGetRequest) -> TopicServiceGetResponse;

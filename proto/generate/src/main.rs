@@ -32,7 +32,7 @@ const PROTO_CRATE: &str = "src/generated";
 const NON_EXHAUSTIVE_PACKAGE: &str = ".highwater.pubsub.v1";
 
 /// The messages of `highwater.v1` that may gain fields. Those released up to version 0.4.0 cannot.
-const NON_EXHAUSTIVE: [&str; 54] = [
+const NON_EXHAUSTIVE: [&str; 60] = [
     "CancelMovesRequest",
     "CancelMovesResponse",
     "CheckMemberAclsRequest",
@@ -58,7 +58,10 @@ const NON_EXHAUSTIVE: [&str; 54] = [
     "ListNodeStatesResponse",
     "ListScrubsRequest",
     "ListScrubsResponse",
+    "ListSetAsideRequest",
+    "ListSetAsideResponse",
     "LossServicePreviewRequest",
+    "LostOffsets",
     "MirrorFinding",
     "MirrorVerification",
     "MoveProgress",
@@ -69,12 +72,15 @@ const NON_EXHAUSTIVE: [&str; 54] = [
     "PlanRemoteTakeOverRequest",
     "PlanRemoteTakeOverResponse",
     "QueueFilterServiceUpdateRequest",
+    "ReadSetAsideRequest",
+    "ReadSetAsideResponse",
     "RecoveryPlan",
     "RecoveryServiceRecoverRequest",
     "RecoveryServiceRecoverResponse",
     "RemoteDamage",
     "RemoteScrubServiceCheckRequest",
     "RemoteScrubServiceCheckResponse",
+    "SetAsideCopy",
     "SetBalanceRequest",
     "SetBalanceResponse",
     "SetKeptFiltersRequest",

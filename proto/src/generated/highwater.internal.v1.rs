@@ -642,6 +642,36 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists or reads the copies that this node has set aside.
+        pub async fn inspect_set_aside(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InspectSetAsideRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::InspectSetAsideResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/InspectSetAside",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "InspectSetAside",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Makes the best copy on this node the only member, and thus the leader, of its Raft group.
         /// Requires feature level 4.
         pub async fn recover_group(

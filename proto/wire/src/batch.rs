@@ -54,7 +54,7 @@ pub use header::{BatchHeader, restamp_producer, sequence_add, stamped_checksum, 
 pub use message_set::{MessageFormat, batch_from_message_set};
 pub use normalize::validate_and_normalize;
 pub use record::{RecordEnvelope, RecordView};
-pub use restore::{check_stored, gap, prepare_in_place, prepare_restore};
+pub use restore::{check_stored, gap, is_loss, loss, prepare_in_place, prepare_restore};
 pub use schemas::SchemaMismatch;
 pub use split::BatchPart;
 pub use subset::BatchSubset;

@@ -67,8 +67,12 @@ impl PartitionScrub {
         };
         // A leader that uses the wrong store finds no manifest, although nothing is lost.
         let caution = match first.is_manifest {
-            true => "first confirm with 'broker-cli remote check' that all nodes use one store; ",
-            false => "",
+            true => format!(
+                "first confirm with 'broker-cli remote check' that all nodes use one store; run \
+                 'broker-cli remote rebuild-manifest {}'; if that fails, ",
+                first.key
+            ),
+            false => String::new(),
         };
         Some(format!("{}; {caution}{remedy}", parts.join(", ")))
     }

@@ -127,7 +127,7 @@ impl RealDisk {
             None
         } else {
             let mapped_len = usize::try_from(mapped_len.max(len)).map_err(io::Error::other)?;
-            Some(Mapping::new(&file, mapped_len, &mapped_files)?)
+            Some(Mapping::new(&file, &metadata, mapped_len, &mapped_files)?)
         };
         let (len, sync_latch) = (AtomicU64::new(len), SyncLatch::default());
         Ok(Arc::new(RealFile { file, mapping, mapped_files, len, anchor, sync_latch }))

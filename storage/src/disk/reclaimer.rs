@@ -178,7 +178,8 @@ mod tests {
 
     /// Maps a file and closes it, as the log does while a reader still holds a slice.
     fn map(path: &Path, mapped: &Arc<MappedFiles>) -> bytes::Bytes {
-        Mapping::new(&File::open(path).unwrap(), 1, mapped).unwrap().slice(0, 1)
+        let file = File::open(path).unwrap();
+        Mapping::new(&file, &file.metadata().unwrap(), 1, mapped).unwrap().slice(0, 1)
     }
 
     #[test]

@@ -11,6 +11,7 @@
 
 mod manifest;
 mod receive;
+mod salvage;
 mod scrub;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ use parking_lot::RwLock;
 
 pub use manifest::{CompactedManifest, CompactedSegment};
 pub use receive::{CompactedReceiver, FileRange};
+pub use salvage::DamagedCompacted;
 pub use writer::{CompactedWriter, StagedCompaction};
 
 use super::frame::{DecodedSegmentHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
@@ -35,7 +37,7 @@ use super::options::LogOptions;
 use super::scan::{ScannedFrame, SparseIndex, SparsePoint};
 use super::segment::{Cursor, Segment};
 use super::types::{LogStart, StoredEntry};
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 
 /// Subdirectory of the log's directory.
@@ -179,15 +181,7 @@ impl Compacted {
         for info in shared.state().infos() {
             let path = shared.dir.join(file_name(info.file));
             let file = shared.disk.open(&path, 0).io_context("open", &path)?;
-            let mut hasher = crc32fast::Hasher::new();
-            let mut from = 0;
-            while from < info.bytes {
-                let chunk_len = (info.bytes - from).min(VERIFY_BYTES);
-                let len = usize::try_from(chunk_len).unwrap_or(usize::MAX);
-                hasher.update(&file.read(from, len).io_context("read", &path)?);
-                from += chunk_len;
-            }
-            if hasher.finalize() != info.checksum {
+            if checksum(&*file, &path, info.bytes)? != info.checksum {
                 let detail = "its checksum does not match the manifest";
                 return Err(StorageError::corrupt(&path, info.first_index, detail));
             }
@@ -273,6 +267,19 @@ fn open_segment(
             Err(corrupt("damaged segment header"))
         }
     }
+}
+
+/// Computes the checksum of a file's first `bytes`, as the manifest has it.
+fn checksum(file: &dyn DiskFile, path: &Path, bytes: u64) -> Result<u32, StorageError> {
+    let mut hasher = crc32fast::Hasher::new();
+    let mut from = 0;
+    while from < bytes {
+        let chunk_len = (bytes - from).min(VERIFY_BYTES);
+        let len = usize::try_from(chunk_len).unwrap_or(usize::MAX);
+        hasher.update(&file.read(from, len).io_context("read", path)?);
+        from += chunk_len;
+    }
+    Ok(hasher.finalize())
 }
 
 fn file_name(file: u64) -> String {

@@ -140,6 +140,12 @@ impl FrameHeader {
         (is_valid_header(bytes, identity) && !is_known).then(|| u32::from(bytes[4]))
     }
 
+    /// Returns the segment identity of the header at the start of `bytes`, if that is valid.
+    pub(super) fn identity_of(bytes: &[u8]) -> Option<u64> {
+        let bytes = bytes.first_chunk::<FRAME_HEADER_BYTES>()?;
+        Some(u64_at(bytes, 8)).filter(|identity| is_valid_header(bytes, *identity))
+    }
+
     /// Decodes a header. Returns `None` unless it is valid and belongs to the segment with
     /// `identity`.
     pub(super) fn decode(bytes: &[u8], identity: u64) -> Option<Self> {

@@ -581,6 +581,11 @@ fn without_superseded(
         if segment.header.is_none() && was_never_created(disk, &segment, log_identity)? {
             continue;
         }
+        // Nothing here shows which of them was copied from elsewhere.
+        if segment.header.is_some_and(|header| header.log_identity != log_identity) {
+            let detail = "it and the last segment belong to different logs";
+            return Err(StorageError::corrupt(&segment.path, segment.first_index, detail));
+        }
         if segment.header.is_some_and(|header| header.resets) {
             visible.clear();
         }

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
 use super::membership::bootstrap::{self, BootstrapOutcome, Bootstrapper};
-use super::membership::identity::{IdentityError, open_identity};
+use super::membership::identity::{FOREIGN_IDENTITY_REMEDY, IdentityError, open_identity};
 use super::membership::joined::JoinRecord;
 use super::membership::rollback_timer::{FINALIZE_AFTER_MS, RollbackTimer};
 use super::membership::run_keeper::RunKeeper;
@@ -270,32 +270,26 @@ impl Node {
             return Ok(());
         }
         tracing::info!(cluster = founding.cluster_id, node = self.id(), "bootstrapped the cluster");
+        self.engine().set_feature_level(founding.feature_level.max(1));
         self.open_metadata().map_err(|error| self.metadata_open_error(error))
     }
 
-    /// Opens the metadata replica. A corrupt one is left for repair if other nodes have a copy, and
-    /// an incomplete one for `cluster recover`.
+    /// Opens the metadata replica. A corrupt or missing one is left for a repair or `cluster recover`.
     fn open_metadata_or_repair(&self) -> Result<(), StorageError> {
         let opened = match self.is_replaced(METADATA_GROUP) {
             // The node stopped before the replacement was installed.
             true => Err(superseded_metadata_error(&self.inner.config.data_dir)),
             false => self.open_metadata(),
         };
-        let Err(error) = opened else { return Ok(()) };
-        let founding = self.inner.membership.bootstrapper.promises.get().unwrap_or_default();
-        let has_others =
-            founding.members.len() > 1 || !self.inner.membership.joined.nodes().0.is_empty();
-        let is_incomplete =
-            || self.engine().journal_record(METADATA_GROUP).is_ok_and(|it| it.is_incomplete());
-        match &error {
-            ReplicaError::Storage(StorageError::Corrupt { .. })
-                if has_others || is_incomplete() =>
-            {
-                self.inner.replicas.mark_failed(METADATA_GROUP, &error);
-                Ok(())
+        let error = match opened.map_err(|error| self.metadata_open_error(error)) {
+            Err(StorageError::NotFound { dir: path }) => {
+                StorageError::Corrupt { path, index: 0, detail: "its segments are missing".into() }
             }
-            _ => Err(self.metadata_open_error(error)),
-        }
+            Err(error) if error.is_corrupt() => error,
+            outcome => return outcome,
+        };
+        self.inner.replicas.mark_failed(METADATA_GROUP, &error.into());
+        Ok(())
     }
 
     pub(super) fn metadata_open_error(&self, error: ReplicaError) -> StorageError {
@@ -465,7 +459,7 @@ impl Node {
             let command = self.node_started_command();
             match self.propose_command(command.clone()).await {
                 // The directory was found to be an old copy meanwhile.
-                Ok(_) if runs.has_gone_back() || runs.report().boot_counter != boot_counter => {
+                Ok(_) if !runs.is_current(boot_counter) => {
                     tokio::time::sleep(BOOTSTRAP_INTERVAL).await;
                 }
                 Ok(_) => {
@@ -486,11 +480,11 @@ impl Node {
                     if let Some(outcome) = self.fetch_leader_rejection(&command).await {
                         return self.fail_rejected(&outcome);
                     }
-                    let is_same_run =
-                        !runs.has_gone_back() && runs.report().boot_counter == boot_counter;
-                    if is_same_run && matches!(error, BrokerError::InvalidArgument { .. }) {
+                    if runs.is_current(boot_counter)
+                        && matches!(error, BrokerError::InvalidArgument { .. })
+                    {
                         return self.fail_data_dir_mismatch(&format!(
-                            "the cluster rejected this node: {error}"
+                            "the cluster rejected this node: {error}; {FOREIGN_IDENTITY_REMEDY}"
                         ));
                     }
                     if let Some(why) = self.foreign_directory_error(&peers) {
@@ -543,7 +537,7 @@ impl Node {
     /// Fails the node because the metadata group rejected this start.
     pub(super) fn fail_rejected(&self, outcome: &MetadataOutcome) {
         self.fail_data_dir_mismatch(&format!(
-            "the cluster rejected this node: {}",
+            "the cluster rejected this node: {}; {FOREIGN_IDENTITY_REMEDY}",
             outcome.message
         ));
     }

@@ -20,11 +20,21 @@ use super::{GroupId, NodeId};
 use crate::env::Clock;
 use crate::locks::{Rank, RankedLock};
 use crate::open_files::FileDemand;
-use crate::replica::{Engine, Quarantine, ReplicaError};
+use crate::replica::{Engine, Quarantine, ReplicaError, Salvage};
 
 /// Minimum interval between replacements of a replica, so that a failing disk is not refilled
 /// repeatedly.
 const REPLACEMENT_INTERVAL_MIN: Duration = Duration::from_secs(600);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How an operator ends a quarantine that no repair is working on.
+const CONFLICT_REMEDY: &str = "'broker-cli cluster recover --all' shows both sides, and keeps one";
+const FAILURE_REMEDY: &str = "remove the cause and restart the node; otherwise run \
+    'broker-cli cluster replace-replica', or 'broker-cli cluster recover --all' if the group has no \
+    leader";
+
+/// The survey of a damaged replica, once it has been read.
+type CachedSurvey = Arc<Mutex<Option<Arc<Salvage>>>>;
 
 /// The replicas on this node, in service or not.
 pub(super) struct LocalReplicas {
@@ -40,6 +50,8 @@ pub(super) struct LocalReplicas {
     out_of_service: RankedLock<Mutex<LiteMap<GroupId, OutOfService>>>,
     /// Groups whose directories are locked by a repair.
     repairing: Mutex<BTreeSet<GroupId>>,
+    /// Kept until the replica is back in service or removed.
+    surveys: Mutex<LiteMap<GroupId, CachedSurvey>>,
     /// Monotonic time at which each unrepairable replica was last replaced.
     replaced_at: Mutex<LiteMap<GroupId, Duration>>,
     /// The metadata index up to which the data of deleted topics has been removed from disk.
@@ -55,6 +67,7 @@ impl LocalReplicas {
             clock,
             out_of_service: RankedLock::new(Rank::OutOfService, Mutex::default()),
             repairing: Mutex::default(),
+            surveys: Mutex::default(),
             replaced_at: Mutex::default(),
             clean_index: AtomicU64::new(0),
         }
@@ -87,7 +100,7 @@ impl LocalReplicas {
         let mark = |is_damage| {
             let why = "the node's data directory is an old copy".to_owned();
             let quarantine = Quarantine { why, is_damage };
-            let state = OutOfService { quarantine, is_transient: false, repair: String::new() };
+            let state = OutOfService { quarantine, is_transient: false, repair: "pending".into() };
             self.out_of_service.lock().extend(groups.iter().map(|group| (*group, state.clone())));
         };
         // Keeps the reconciler from opening them again, and repairs from starting too early.
@@ -102,6 +115,21 @@ impl LocalReplicas {
     /// Clears the mark of a replica that is back in service or removed.
     pub(super) fn clear_out_of_service(&self, group: GroupId) {
         self.out_of_service.lock().remove(&group);
+        self.surveys.lock().remove(&group);
+    }
+
+    /// Returns why a replica has failed, unless a retry may open it, or it is only in conflict.
+    pub(super) fn lasting_failure(&self, group: GroupId) -> Option<String> {
+        let marked = self.out_of_service.lock().get(&group).cloned();
+        match marked {
+            Some(state) => (!state.is_transient).then_some(state.quarantine.why),
+            None if self.engine.conflict_of(group).is_some() => None,
+            None => Some(self.engine.get(group)?.quarantined()?.why),
+        }
+    }
+
+    pub(super) fn survey_of(&self, group: GroupId) -> CachedSurvey {
+        Arc::clone(self.surveys.lock().entry(group).or_default())
     }
 
     /// Returns the groups whose local replicas are corrupt.
@@ -113,17 +141,31 @@ impl LocalReplicas {
         closed.chain(open.map(|(group, _)| group)).collect()
     }
 
-    /// Returns each unusable replica with the reason and its repair status.
+    /// Returns each unusable replica with the reason, and its repair status or the remedy.
     pub(super) fn unusable(&self) -> Vec<(GroupId, String, String)> {
         let marked = self.out_of_service.lock();
-        let closed = marked
-            .iter()
-            .map(|(group, state)| (*group, state.quarantine.why.clone(), state.repair.clone()));
+        let closed =
+            marked.iter().map(|(group, it)| (*group, it.quarantine.clone(), it.repair.clone()));
         let open = self.engine.quarantined().into_iter();
         let open = open.filter(|(group, _)| !marked.contains_key(group));
-        closed
-            .chain(open.map(|(group, quarantine)| (group, quarantine.why, String::new())))
-            .collect()
+        let open = open.map(|(group, quarantine)| (group, quarantine, String::new()));
+        let describe = |(group, Quarantine { why, is_damage }, repair): (_, _, String)| {
+            if is_damage || !repair.is_empty() {
+                (group, why, repair)
+            } else if self.engine.conflict_of(group).is_some() {
+                (group, why, CONFLICT_REMEDY.to_owned())
+            } else {
+                (group, why, FAILURE_REMEDY.to_owned())
+            }
+        };
+        closed.chain(open).map(describe).collect()
+    }
+
+    /// Sets a repair's first status. A retry keeps the status that says why it is needed.
+    pub(super) fn start_repair_status(&self, group: GroupId, repair: &str) {
+        if self.out_of_service.lock().get(&group).is_some_and(|state| state.repair.is_empty()) {
+            self.set_repair_status(group, repair.to_owned());
+        }
     }
 
     /// Records and logs the human-readable status of a repair.
@@ -139,6 +181,13 @@ impl LocalReplicas {
     /// Locks a group's directory for a repair. Returns false if it is already locked.
     pub(super) fn begin_repair(&self, group: GroupId) -> bool {
         self.repairing.lock().insert(group)
+    }
+
+    /// Waits until the group's directory is unlocked, and locks it.
+    pub(super) async fn lock_for_repair(&self, group: GroupId) {
+        while !self.begin_repair(group) {
+            tokio::time::sleep(LOCK_POLL_INTERVAL).await;
+        }
     }
 
     pub(super) fn end_repair(&self, group: GroupId) {

@@ -7,6 +7,7 @@ pub(super) mod balance;
 mod checks;
 pub(super) mod epoch_floors;
 mod group_configs;
+mod invariants;
 pub(super) mod log_history;
 mod mirrors;
 mod nodes;
@@ -688,11 +689,13 @@ impl MetadataMachine {
 
 impl StateMachine for MetadataMachine {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
+        let before = self.state.counters();
         let mut outcome = match MetadataCommand::decode(command.clone()) {
             Ok(command) => self.state.apply_checked(index, &command),
             Err(error) => rejected("INVALID_ARGUMENT", &format!("undecodable command: {error}")),
         };
         self.state.applied_index = self.state.id_floor + index;
+        self.state.check_invariants(before);
         outcome.applied_index = self.state.applied_index;
         self.publish();
         outcome.encode_to_vec().into()

@@ -59,6 +59,7 @@ pub use placement::report::{BalanceReport, Obstacle, Urgency};
 pub use placement::throttle::{RATE_KEYS, ReplicationRates};
 pub use proposals::commands::{check_partitions, command};
 pub use proposals::dry_run::DryRun;
+pub use recovery::set_aside::SetAsideCopies;
 pub use recovery::uploads::plan::{RecoveryPlan, SurvivingCopy};
 pub use registry::check_service_name;
 #[expect(deprecated, reason = "names of the first release are still names")]

@@ -1,7 +1,7 @@
 //! A node's configuration, dependencies and startup errors.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -146,7 +146,7 @@ pub enum StartError {
         why: String,
     },
     /// Storage failed or is corrupt: exit code 1.
-    #[error("cannot start from {}: {source}{}", .data_dir.display(), data_dir_advice(.source))]
+    #[error("cannot start from {}: {source}{}{}", .data_dir.display(), data_dir_advice(.source), damage_advice(.data_dir, .source))]
     Storage {
         /// The data directory.
         data_dir: PathBuf,
@@ -156,4 +156,21 @@ pub enum StartError {
     /// A thread or socket could not be created: exit code 1.
     #[error("cannot start: {0}")]
     Io(#[from] std::io::Error),
+}
+
+/// Returns the way out if one of the node's own files is damaged. A node can start without any of
+/// them, but only the operator knows whether an intact copy exists.
+fn damage_advice(data_dir: &Path, error: &StorageError) -> String {
+    let StorageError::Corrupt { path, .. } = error else { return String::new() };
+    let name = path.file_name().filter(|_| path.parent() == Some(data_dir));
+    let files = match name.and_then(|name| name.to_str()) {
+        None | Some("groups") => return String::new(),
+        Some(name) if name.starts_with("hard-state-") => {
+            "hard-state-a.journal and hard-state-b.journal"
+        }
+        Some(name) => name,
+    };
+    format!(
+        "; unless you can put back what was there, move {files} out of the data directory, and start the node again"
+    )
 }

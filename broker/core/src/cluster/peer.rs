@@ -103,6 +103,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         address: &str,
         request: internal::GetCopiesRequest,
     ) -> Result<internal::GetCopiesResponse, PeerError>;
+    /// NodeService.InspectSetAside. By default it fails, as it does on an older node.
+    async fn inspect_set_aside(
+        &self,
+        address: &str,
+        _request: internal::InspectSetAsideRequest,
+    ) -> Result<internal::InspectSetAsideResponse, PeerError> {
+        let why = "InspectSetAside is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.RecoverGroup.
     async fn recover_group(
         &self,

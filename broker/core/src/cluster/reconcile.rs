@@ -116,7 +116,11 @@ impl Node {
                 self.inner.leadership.forget(group);
             }
             self.inner.replicas.clear_out_of_service(group);
-            if let Err(error) = self.engine().remove(group).await {
+            let removed = match metadata.topics.partition(group) {
+                Some(_) => self.engine().retire(group).await,
+                None => self.engine().remove(group).await,
+            };
+            if let Err(error) = removed {
                 tracing::warn!(group, %error, "cannot remove data; will retry");
                 last.has_pending_deletions = true;
             }
@@ -227,7 +231,7 @@ impl Node {
         }
         self.inner.leadership.forget(group);
         let outcome = if was_removed {
-            self.engine().remove(group).await
+            self.engine().retire(group).await
         } else {
             self.engine().set_aside(group).await.map(|to| {
                 tracing::warn!(group, to = %to.display(), "replaced a replica and set its data aside");
@@ -256,7 +260,11 @@ impl Node {
     ) -> Option<NewReplica> {
         let replica = partition.assigned_to(self.id())?;
         let (group, settings) = (partition.group, **settings);
-        if self.engine().get(group).is_some() {
+        if let Some(open) = self.engine().get(group) {
+            // A start opens every replica before it knows the topics.
+            if let Err(error) = self.engine().check_topic(group, &open.shared.topic_id, &topic.id) {
+                open.report_corruption(error.to_string());
+            }
             self.engine().configure(group, settings);
             return None;
         }
@@ -295,6 +303,9 @@ impl Node {
             is_founding: partition.is_founding(replica),
             settings,
         };
+        if let Some(stored) = self.engine().topic_of(group)? {
+            self.engine().check_topic(group, &stored, &topic.id)?;
+        }
         let is_missing = self.engine().open(group, settings, None)?.is_none();
         Ok((is_missing && !self.inner.fences.is_retired(group, replica)).then(new))
     }

@@ -1,43 +1,46 @@
-//! Recovers a Raft group that has lost its majority, from a copy that an operator chooses.
+//! Recovers a Raft group that has lost its majority or is in conflict, from a copy that an operator
+//! chooses.
 //!
-//! Recovery is rejected while the group could still elect a leader. Its steps are ordered so that a
-//! crash after any of them is safe.
+//! Without a conflict, recovery is rejected while the group could still elect a leader. Its steps
+//! are ordered so that a crash after any of them is safe.
 
+mod conflicts;
+mod copies;
 pub(super) mod fences;
 pub(super) mod fencing;
 mod metadata;
 pub(super) mod pull;
 pub(super) mod repair;
 pub(super) mod replacement;
+mod salvage;
+pub(super) mod set_aside;
 pub(super) mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::ops::Range;
 
-use futures::future::join_all;
 use highwater_wire::epochs::RECOVERY_STEP;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
-    CopyHistory, Fence, GetCopiesRequest, GetCopiesResponse, ReassignPartition,
-    RecoverGroupRequest, UploadsContinuation,
+    Fence, GetCopiesResponse, ReassignPartition, RecoverGroupRequest, UploadsContinuation,
 };
 use highwater_wire::v1::{self, UploadsChoice};
 
-use self::uploads::describe_plan;
+use self::conflicts::Conflict;
+use self::copies::FoundCopies;
 use self::uploads::plan::{RecoveryPlan, SurvivingCopy};
+use self::uploads::{Uploads, describe_plan};
 use super::membership::majority::format_list;
 use super::metadata::Metadata;
 use super::node::Node;
 use super::out_of_service::OutOfService;
 use super::placement::desired_replicas;
 use super::proposals::commands::command;
+use super::settings::partition_settings::partition_settings;
 use super::view::PartitionView;
-use super::{GroupId, METADATA_GROUP, NodeId, QueueStart, ReplicaId};
+use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
-use crate::replica::{Continuation, Quarantine, ReplicaError};
-
-/// Timeout for a node to list its copies.
-const LIST_COPIES_TIMEOUT: Duration = Duration::from_secs(4);
+use crate::replica::{Continuation, Quarantine, ReplicaCopy, ReplicaError};
 
 /// The group to recover, and the nodes assigned to it.
 struct LostGroup {
@@ -46,11 +49,12 @@ struct LostGroup {
     partition: Option<PartitionView>,
 }
 
-/// The copies on the nodes that responded.
-struct FoundCopies {
-    replicas: v1::RecoverResponse,
-    /// Describes each node's best copy. Older nodes, which cannot continue from the store, send none.
-    histories: BTreeMap<NodeId, CopyHistory>,
+/// What a recovery starts from.
+struct Situation {
+    lost: LostGroup,
+    found: FoundCopies,
+    uploads: Uploads,
+    conflict: Option<Conflict>,
 }
 
 impl Node {
@@ -84,49 +88,29 @@ impl Node {
             let _ = self.check_quorum_with_retries(lost.group, &[]).await;
         }
         let (found, uploads) =
-            futures::join!(self.find_copies(&lost), self.find_uploads(lost.group));
-        let mut plans = BTreeMap::new();
-        for copy in &found.replicas.copies {
-            if copy.damage.is_empty() && !plans.contains_key(&copy.node_id) {
-                let surviving = SurvivingCopy {
-                    leader_epoch: copy.leader_epoch,
-                    end_offset: copy.end_offset.unsigned_abs(),
-                    history: found.histories.get(&copy.node_id).cloned().unwrap_or_default(),
-                };
-                let mut plan = self.plan_recovery(lost.group, &uploads, &surviving, choice).await;
-                if copy.last_index == 0 && lost.partition.is_some() {
-                    let silent = &found.replicas.silent_node_ids;
-                    plan.obstacle = empty_copy_obstacle(&self.metadata(), silent).or(plan.obstacle);
-                }
-                plans.insert(copy.node_id, plan);
-            }
-        }
+            futures::join!(FoundCopies::find(self, &lost), self.find_uploads(lost.group));
+        let conflict = Conflict::find(self, &lost, &found).await;
+        let mut situation = Situation { lost, found, uploads, conflict };
+        let plans = situation.plan(self, choice).await;
         if from != 0 {
             let plan = plans.get(&from).ok_or_else(|| {
                 recovery_error(format!("node {from} has no readable copy of the group's log"))
             })?;
-            self.execute_recovery(&lost, &found, from, plan, uploads.highest_epoch()).await?;
+            self.execute_recovery(&situation, from, plan).await?;
         }
-        let mut response = v1::RecoveryServiceRecoverResponse::default();
-        uploads.describe(&mut response);
-        response.replicas = Some(found.replicas);
-        if lost.partition.is_some() {
-            response.plans = plans.iter().map(|(node, plan)| describe_plan(*node, plan)).collect();
-        }
-        Ok(response)
+        Ok(situation.describe(&plans))
     }
 
-    /// `uploaded_epoch` is the highest leader epoch in the store.
     async fn execute_recovery(
         &self,
-        lost: &LostGroup,
-        found: &FoundCopies,
+        Situation { lost, found, uploads, conflict }: &Situation,
         from: NodeId,
         plan: &RecoveryPlan,
-        uploaded_epoch: u64,
     ) -> Result<(), BrokerError> {
         let copies = &found.replicas.copies;
-        self.check_is_lost(lost, copies).await?;
+        if conflict.is_none() {
+            self.check_is_lost(lost, copies).await?;
+        }
         if let Some(obstacle) = &plan.obstacle {
             return Err(recovery_error(obstacle.clone()));
         }
@@ -137,22 +121,33 @@ impl Node {
                 plan.end_offset - 1
             )));
         }
+        let kept = conflict.as_ref().filter(|conflict| conflict.keeps_members(lost, from, plan));
         let replica_id = match &lost.partition {
+            Some(_) if kept.is_some() => 0,
             Some(partition) => self.assign_new_replicas(partition, from).await?,
             None => self.check_versions_for_recovery().map(|()| 0)?,
         };
-        let highest = copies.iter().map(|copy| copy.leader_epoch).fold(uploaded_epoch, u64::max);
+        let epochs = copies.iter().map(|copy| copy.leader_epoch);
+        let highest = epochs.fold(uploads.highest_epoch(), u64::max);
         let known = self.shared_view().leaders.get(&lost.group).map_or(0, |(_, epoch)| *epoch);
         // The chosen copy may be older than an earlier recovery.
         let recorded = self.metadata().log_history.recovery_epoch(lost.group);
         let fenced = self.inner.fences.get(lost.group).leader_epoch;
         let leader_epoch = highest.max(known).max(recorded).max(fenced) + RECOVERY_STEP;
+        // Committed offsets are rewound to there.
+        debug_assert!(plan.unchanged_to <= plan.end_offset, "{plan:?}");
+        debug_assert!(kept.is_none() || plan.salvage.is_none(), "a damaged copy cannot serve");
         if lost.partition.is_some() {
             self.record_recovery(lost.group, leader_epoch, plan.unchanged_to).await?;
         }
-        let uploads = plan.continuation;
-        let request =
-            RecoverGroupRequest { group_id: lost.group, replica_id, leader_epoch, uploads };
+        let request = RecoverGroupRequest {
+            group_id: lost.group,
+            replica_id,
+            leader_epoch,
+            uploads: plan.continuation,
+            salvage_from: plan.salvage.as_ref().map(|salvage| salvage.remote_to),
+            keeps_members: kept.is_some(),
+        };
         if from == self.id() {
             self.recover_here(&request).await?;
         } else {
@@ -160,13 +155,16 @@ impl Node {
             let done = self.inner.deps.calls.recover_group(&address, request).await;
             done.map_err(|error| BrokerError::NotReady { why: error.to_string() })?;
         }
+        if let Some(conflict) = kept {
+            conflict.replace_quarantined(self, lost.group).await?;
+        }
         tracing::warn!(
             group = lost.group,
             from,
             end_offset = plan.end_offset,
-            continues_uploads = uploads.is_some(),
+            continues_uploads = plan.continuation.is_some(),
             warnings = ?plan.warnings,
-            "recovered a Raft group from a single copy after it lost its majority"
+            "recovered a Raft group from the copy that an operator chose"
         );
         Ok(())
     }
@@ -202,37 +200,6 @@ impl Node {
         })
     }
 
-    /// Lists the copies on all nodes that respond. It asks every node, not only the group's
-    /// holders, because any node may have a replica that was set aside.
-    async fn find_copies(&self, lost: &LostGroup) -> FoundCopies {
-        let request = GetCopiesRequest { group_id: lost.group };
-        let nodes = self.other_nodes();
-        let requests = nodes.iter().map(|(node, address)| async move {
-            let response = self.inner.deps.calls.get_copies(address, request);
-            (
-                *node,
-                tokio::time::timeout(LIST_COPIES_TIMEOUT, response).await.ok().and_then(Result::ok),
-            )
-        });
-        let (own, responses) = futures::join!(self.get_copies(lost.group), join_all(requests));
-        let (mut found, mut histories) = (v1::RecoverResponse::default(), BTreeMap::new());
-        for (node, response) in [(self.id(), Some(own))].into_iter().chain(responses) {
-            match response.filter(|response| !response.awaits_replacement) {
-                Some(response) => {
-                    found.copies.extend(response.copies);
-                    histories.extend(response.history.map(|history| (node, history)));
-                }
-                None if lost.holders.contains(&node) => found.silent_node_ids.push(node),
-                None => {}
-            }
-        }
-        found.copies.sort_by_key(|copy| {
-            let rank = (copy.damage.is_empty(), copy.leader_epoch, copy.last_index);
-            (std::cmp::Reverse(rank), copy.is_set_aside)
-        });
-        FoundCopies { replicas: found, histories }
-    }
-
     /// Lists this node's copies of a Raft group's log.
     pub async fn copies_here(&self, group: GroupId) -> Vec<v1::ReplicaCopy> {
         self.get_copies(group).await.copies
@@ -245,35 +212,13 @@ impl Node {
         if group != METADATA_GROUP && (runs.has_gone_back() || runs.is_restored()) {
             return GetCopiesResponse { awaits_replacement: true, ..GetCopiesResponse::default() };
         }
-        let engine = self.engine().clone();
-        let inspect = move || {
-            let copies = engine.copies(group)?;
-            let history = copies.first().map(|best| engine.history_of(group, best));
-            Ok::<_, highwater_storage::StorageError>((copies, history))
-        };
-        let (copies, history) = match self.run_blocking(inspect).await {
-            Ok(inspected) => inspected,
+        let node = self.clone();
+        self.run_blocking(move || copies::describe(&node, group)).await.unwrap_or_else(|error| {
             // An empty list would mean that this node has no copy.
-            Err(error) => {
-                let damage = error.to_string();
-                let copy = v1::ReplicaCopy { node_id: self.id(), damage, ..Default::default() };
-                return GetCopiesResponse { copies: vec![copy], ..GetCopiesResponse::default() };
-            }
-        };
-        let is_damaged = self.inner.replicas.damaged().contains(&group);
-        let reported = copies.into_iter().map(|copy| v1::ReplicaCopy {
-            node_id: self.id(),
-            leader_epoch: copy.leader_epoch,
-            last_index: copy.last_index,
-            end_offset: match group {
-                METADATA_GROUP => 0,
-                _ => i64::try_from(copy.end_offset).unwrap_or(i64::MAX),
-            },
-            // A copy that is readable but cannot serve does not count towards a majority.
-            is_set_aside: copy.set_aside.is_some() || copy.is_incomplete || is_damaged,
-            damage: copy.damage.unwrap_or_default(),
-        });
-        GetCopiesResponse { copies: reported.collect(), history, awaits_replacement: false }
+            let damage = error.to_string();
+            let copy = v1::ReplicaCopy { node_id: self.id(), damage, ..Default::default() };
+            GetCopiesResponse { copies: vec![copy], ..GetCopiesResponse::default() }
+        })
     }
 
     /// Fails while the group has a leader or could elect one, since no data needs to be given up
@@ -380,6 +325,9 @@ impl Node {
 
     async fn recover_copy(&self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
         let group = request.group_id;
+        if request.keeps_members {
+            return conflicts::raise_epoch(self, group, request.leader_epoch).await;
+        }
         let first_replica_id = match group {
             METADATA_GROUP => {
                 // Check again, because a coordinating node on an older version skips this check.
@@ -397,16 +345,22 @@ impl Node {
             None => None,
         };
         // Lock out the reconciler and repairs.
-        while !self.inner.replicas.begin_repair(group) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let replicas = &self.inner.replicas;
+        replicas.lock_for_repair(group).await;
+        let salvage = replicas.lasting_failure(group).zip(request.salvage_from);
         let why = "its group is being recovered".to_owned();
         let quarantine = Quarantine { why, is_damage: false };
-        let out = OutOfService { quarantine, is_transient: false, repair: String::new() };
-        self.inner.replicas.mark_out_of_service(group, out);
-        let outcome = self.become_sole_member(fence, continuation).await;
-        self.inner.replicas.clear_out_of_service(group);
-        self.inner.replicas.end_repair(group);
+        let out = OutOfService { quarantine, is_transient: false, repair: "running".to_owned() };
+        replicas.mark_out_of_service(group, out);
+        let outcome = self.become_sole_member(fence, salvage.clone(), continuation).await;
+        replicas.clear_out_of_service(group);
+        if let Some((why, _)) = salvage.filter(|_| outcome.is_err()) {
+            // The copy is still damaged, and the command can be repeated.
+            let quarantine = Quarantine { why, is_damage: true };
+            let out = OutOfService { quarantine, is_transient: false, repair: String::new() };
+            replicas.mark_out_of_service(group, out);
+        }
+        replicas.end_repair(group);
         outcome.map_err(|error| BrokerError::Internal(error.to_string()))?;
         if group == METADATA_GROUP {
             self.finish_metadata_recovery().await?;
@@ -424,30 +378,130 @@ impl Node {
         let metadata = self.metadata();
         let deleted = || BrokerError::NotReady { why: "the topic was deleted".into() };
         let (topic, partition, _) = metadata.topics.locate(group).ok_or_else(deleted)?;
-        let queues = metadata.queues.of_topic(&topic.id).iter();
-        let from_end = queues.filter(|queue| queue.start_in(partition) == QueueStart::Latest);
         Ok(Continuation {
             uploads,
             is_mirrored: metadata.mirrors.is_read_only(&topic.name),
-            queues_from_end: from_end.map(|queue| queue.id).collect(),
+            queues_from_end: copies::queues_from_end(&metadata, &topic.id, partition),
         })
     }
 
-    /// Makes the local copy the group's only member. The fence is persisted first, so a crash
+    /// Makes the local copy the group's only member. The fence is persisted before that, so a crash
     /// between the two steps leaves no leader, and the command can be repeated. The reverse order
     /// could leave two leaders.
+    ///
+    /// `salvage` has the replica's damage, and the offset below which the store has its records.
     async fn become_sole_member(
         &self,
         fence: Fence,
+        salvage: Option<(String, u64)>,
         continuation: Option<Continuation>,
     ) -> Result<(), ReplicaError> {
-        let Fence { group_id, first_replica_id, leader_epoch } = fence;
-        self.raise_fence(fence).await?;
-        self.engine()
-            .recover_as_sole_member(group_id, first_replica_id, leader_epoch, continuation)
-            .await?;
+        let Fence { group_id: group, first_replica_id, leader_epoch } = fence;
         let node = self.clone();
-        self.run_blocking(move || node.reopen(group_id)).await
+        // A salvage may take long or fail, and a fence would have the damaged replica set aside.
+        if salvage.is_none() {
+            self.raise_fence(fence).await?;
+        }
+        self.engine().take_out_of_service(group).await;
+        let best = self.run_blocking(move || best_copy(&node, group, salvage)).await?;
+        self.raise_fence(fence).await?;
+        let member = (first_replica_id, leader_epoch);
+        self.engine().recover_as_sole_member(group, &best, member, continuation).await?;
+        let node = self.clone();
+        self.run_blocking(move || node.reopen(group)).await
+    }
+}
+
+/// Returns the best local copy, after salvaging it if it is damaged. Blocks.
+fn best_copy(
+    node: &Node,
+    group: GroupId,
+    salvage: Option<(String, u64)>,
+) -> Result<ReplicaCopy, ReplicaError> {
+    let (damage, remote_to) = salvage.unzip();
+    let copies = copies::local_copies(node, group, damage, |survey| survey())?;
+    let Some(best) = copies.into_iter().find(ReplicaCopy::is_usable) else {
+        return Err(ReplicaError::State("this node has no readable copy of the log".into()));
+    };
+    let Some(salvage) = &best.salvage else { return Ok(best) };
+    let metadata = node.metadata();
+    let settings = metadata.topics.locate(group).map(|(it, ..)| partition_settings(&metadata, it));
+    node.engine().rewrite(group, salvage, &settings.unwrap_or_default(), remote_to.unwrap_or(0))
+}
+
+impl Situation {
+    /// Returns what a recovery from each node with a usable copy would do.
+    async fn plan(&mut self, node: &Node, choice: UploadsChoice) -> BTreeMap<NodeId, RecoveryPlan> {
+        let Self { lost, found, uploads, conflict } = self;
+        let candidates = found.candidates();
+        // Only objects that would replace local records, or continue them, decide anything.
+        let stored_to = uploads.end_offset();
+        let needed = candidates.iter().map(|(copy, history)| {
+            let is_behind = copy.end_offset.unsigned_abs() < stored_to;
+            let wanted =
+                history.salvage.as_ref().map(|it| salvage::wanted_from_store(it, stored_to));
+            let replaces_all = is_behind || history.store_conflict_offset.is_some();
+            history.local_start_offset..if replaces_all { stored_to } else { wanted.unwrap_or(0) }
+        });
+        let needed = needed.filter(|offsets| !offsets.is_empty());
+        let unverified = match needed.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) {
+            Some(offsets) => uploads.verify(offsets).await,
+            None => None,
+        };
+        let mut plans = BTreeMap::new();
+        for (copy, history) in candidates {
+            let (leader_epoch, end_offset) = (copy.leader_epoch, copy.end_offset.unsigned_abs());
+            let surviving = SurvivingCopy { leader_epoch, end_offset, history };
+            let mut plan = node.plan_recovery(lost.group, uploads, &surviving, choice).await;
+            let history = &surviving.history;
+            match (&history.salvage, &lost.partition) {
+                (Some(survey), Some(_)) => {
+                    // An abandoned history does not have this copy's records.
+                    let is_same = plan.warnings.is_empty();
+                    let stored_to =
+                        if is_same { uploads.intact_to(history.local_start_offset) } else { 0 };
+                    salvage::amend_partition(&mut plan, survey, stored_to);
+                }
+                (Some(survey), None) => salvage::amend_metadata(&mut plan, survey),
+                (None, _) => {}
+            }
+            let remote_to = plan.salvage.as_ref().map_or(0, |salvage| salvage.remote_to);
+            let relies_on = |it: &&Range<u64>| plan.continuation.is_some() || it.start < remote_to;
+            if let Some(offsets) = unverified.as_ref().filter(relies_on) {
+                let (first, last) = (offsets.start, offsets.end - 1);
+                plan.warnings
+                    .push(format!("has not verified the objects of offsets {first} to {last}"));
+            }
+            let is_empty = copy.last_index == 0 || (history.salvage.is_some() && end_offset == 0);
+            if is_empty && lost.partition.is_some() {
+                let silent = &found.replicas.silent_node_ids;
+                plan.obstacle = empty_copy_obstacle(&node.metadata(), silent).or(plan.obstacle);
+            }
+            conflict.iter().for_each(|it| it.amend(&mut plan, copy.node_id, lost, found));
+            plans.insert(copy.node_id, plan);
+        }
+        plans
+    }
+
+    fn describe(
+        self,
+        plans: &BTreeMap<NodeId, RecoveryPlan>,
+    ) -> v1::RecoveryServiceRecoverResponse {
+        let mut response = v1::RecoveryServiceRecoverResponse::default();
+        self.uploads.describe(&mut response);
+        for (node, plan) in plans {
+            let mut described = describe_plan(*node, plan);
+            if let Some(conflict) = &self.conflict {
+                described.conflict_offset =
+                    conflict.offset.or(conflict.store_offset).map(u64::cast_signed);
+                described.is_serving = conflict.serving == Some(*node);
+            }
+            if self.lost.partition.is_some() || self.conflict.is_some() || described.is_salvage {
+                response.plans.push(described);
+            }
+        }
+        response.replicas = Some(self.found.replicas);
+        response
     }
 }
 

@@ -10,9 +10,12 @@
 //! raft's `Ready`, `reads.rs` confirms leadership, `quiesce.rs` puts idle groups to sleep,
 //! `discard.rs` drops old segments, `transactions.rs` derives the stable offset, `early_acks.rs`
 //! acknowledges unsynced entries, `redundant_messages.rs` saves messages, `remote.rs` tracks what
-//! is in the remote store, `open.rs` creates and recovers a replica, and `invariants.rs` has the
-//! assertions.
+//! is in the remote store, `agreement.rs` compares logs, `open.rs` creates and reopens a replica,
+//! `salvage.rs` rewrites a damaged one, and `invariants.rs` has the assertions.
 
+mod agreement;
+#[cfg(test)]
+mod agreement_tests;
 mod conditions;
 #[cfg(test)]
 mod conditions_tests;
@@ -28,6 +31,7 @@ mod invariants;
 mod members;
 #[cfg(test)]
 mod members_tests;
+mod message_checks;
 #[cfg(test)]
 mod mirror_tests;
 mod open;
@@ -50,6 +54,9 @@ mod remote;
 mod remote_tests;
 #[cfg(test)]
 mod reopen_tests;
+mod salvage;
+#[cfg(test)]
+mod salvage_tests;
 #[cfg(test)]
 mod start_fault_tests;
 mod state;
@@ -72,8 +79,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_storage::{
-    Compacted, CompactedManifest, DiskReserve, HardState, Log, LogStart, StagedCompaction,
-    SyncPoint,
+    Compacted, CompactedManifest, DiskReserve, HardState, Log, StagedCompaction, SyncPoint,
 };
 use highwater_wire::internal::{AppendedAck, Quiesce, ReplicaCheckpoint, ReplicaState};
 use raft::eraftpb::{Message, MessageType};
@@ -87,6 +93,7 @@ pub(crate) use open::{CoreConfig, NewCore, OpenError, check_retained, durable_fl
 pub use proposal::{Conditions, FirstSequence, MirrorAppend, RemoteChange};
 pub(crate) use proposal::{Proposal, ProposalBody};
 pub(crate) use quiesce::WakeTimer;
+pub(crate) use salvage::{Salvage, SalvageContext};
 pub use state::STATE_BYTES_MAX;
 pub(crate) use transactions::UnstableTransaction;
 pub(crate) use view::QueueFloors;
@@ -94,6 +101,7 @@ pub use view::{MirrorPosition, ReplicaView};
 pub use waiters::Appended;
 pub(crate) use waiters::{ClaimedFence, CoreResponse};
 
+use self::agreement::Agreement;
 use self::quiesce::Quiescence;
 use self::reads::Reads;
 use self::ready::AppendKind;
@@ -106,6 +114,7 @@ use super::files::checkpoint::ReplicaFiles;
 use super::partition_reader::PartitionReader;
 use super::raft_log::{LogTail, RaftLog, decode_snapshot};
 use super::state::aborted_index::AbortedIndex;
+use super::state::digests::DIGESTS_LEVEL;
 use super::state::remote_pointer::SharedPointer;
 use crate::error::BrokerError;
 
@@ -287,6 +296,7 @@ pub struct Core {
     unknown_senders: BTreeMap<u64, u64>,
     /// The membership has changed since the last `take_changed_members`.
     members_changed: bool,
+    agreement: Agreement,
     quiescence: Quiescence,
     reads: Reads,
     /// The feature level that all nodes of the cluster support.
@@ -297,6 +307,9 @@ impl Core {
     /// Sets the feature level that all nodes support.
     pub(crate) fn set_feature_level(&mut self, level: u32) {
         self.feature_level = level;
+        if level >= DIGESTS_LEVEL {
+            self.files.start_naming_log();
+        }
     }
 
     /// Puts the replica into service. Must be the first call after `create` or `open`.
@@ -323,6 +336,7 @@ impl Core {
             // The first commit in this term gives the leader a baseline to compare followers with.
             self.commit_samples = [self.committed; 2];
         }
+        self.tick_agreement();
         if !self.must_not_campaign() {
             self.raw.tick();
             self.drop_redundant_heartbeats();
@@ -424,10 +438,7 @@ impl Core {
         if received.is_none() && self.segments_to_fetch(&message).is_some() {
             return Err("the snapshot's compacted segments must be fetched first".into());
         }
-        if let Err(why) = self.check_message(&message) {
-            self.advance(effects);
-            return Err(why);
-        }
+        let digests = self.check_message(&message).inspect_err(|_| self.advance(effects))?;
         if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
             // A heartbeat response may predate the group's sleep, so only other messages wake the
             // group.
@@ -452,7 +463,7 @@ impl Core {
             index: last.map_or(message.index, |entry| entry.index),
             entry_term: last.map_or(message.log_term, |entry| entry.term),
         };
-        let is_commit_notice = self.is_commit_notice(&message);
+        let is_commit_notice = digests.is_none() && self.is_commit_notice(&message);
         if let Err(error) = self.raw.step(message) {
             return Err(error.to_string());
         }
@@ -463,90 +474,10 @@ impl Core {
             self.wants_appended = Some(request);
         }
         self.received = received;
+        self.agreement.request = digests;
         self.advance(effects);
         // Drop the fetched segments if raft ignored the snapshot.
         self.received = None;
-        Ok(())
-    }
-
-    /// Rejects messages that would make the raft crate panic. Quarantines the replica if the
-    /// message shows that the replica has lost entries that it acknowledged.
-    fn check_message(&mut self, message: &Message) -> Result<(), String> {
-        let raft_log = &self.raw.raft.raft_log;
-        let last_index = raft_log.last_index();
-        if message.to != self.replica {
-            return Err(format!(
-                "addressed to replica {}, but this is replica {}",
-                message.to, self.replica
-            ));
-        }
-        self.check_sender(message)?;
-        let current = message.term >= self.raw.raft.term;
-        match message.get_msg_type() {
-            MessageType::MsgTimeoutNow if self.must_not_campaign() => {
-                Err("a sole voter cannot campaign until its log is durable".into())
-            }
-            MessageType::MsgHeartbeat if current && message.commit > last_index => {
-                let why = format!(
-                    "the leader reports that entry {} was committed here, but the log ends at {last_index}",
-                    message.commit
-                );
-                self.lost_commit = message.commit;
-                self.enter_quarantine(Quarantine { why: why.clone(), is_damage: true });
-                Err(why)
-            }
-            MessageType::MsgAppendResponse if !message.reject && message.index > last_index => Err(
-                format!("acknowledges entry {}, but the log ends at {last_index}", message.index),
-            ),
-            MessageType::MsgAppend if current => {
-                let conflict = message.entries.iter().find(|entry| {
-                    entry.index <= raft_log.committed
-                        && entry.index >= raft_log.first_index()
-                        && !raft_log.match_term(entry.index, entry.term)
-                });
-                match conflict {
-                    Some(entry) => {
-                        let why = format!(
-                            "the leader's entry {} differs from a committed one",
-                            entry.index
-                        );
-                        self.quarantine(why.clone());
-                        Err(why)
-                    }
-                    None => Ok(()),
-                }
-            }
-            MessageType::MsgSnapshot => self.check_snapshot(message),
-            _ => Ok(()),
-        }
-    }
-
-    fn check_snapshot(&mut self, message: &Message) -> Result<(), String> {
-        let checkpoint = decode_snapshot(message.get_snapshot())?;
-        let end = LogStart {
-            first_index: checkpoint.index + 1,
-            prev_term: checkpoint.term,
-            next_offset: checkpoint.next_offset,
-        };
-        let Some(manifest) = checkpoint.compacted.as_ref().map(convert::manifest_from_wire) else {
-            // An older release keeps leading without its manifest. Its snapshot would delete this
-            // replica's compacted records.
-            let missing =
-                remote::offsets_before_log(checkpoint.log_start_offset, checkpoint.remote, end);
-            let Some(offsets) = missing else { return Ok(()) };
-            // The leader sends it again after every heartbeat.
-            if std::mem::replace(&mut self.incomplete_snapshot_term, message.term) != message.term {
-                tracing::warn!(
-                    group = self.group,
-                    "cannot catch up, because the leader has lost compacted records; move the \
-                     leadership with 'broker-cli cluster transfer-leader'"
-                );
-            }
-            return Err(format!("the snapshot lacks the offsets {offsets:?}"));
-        };
-        if !manifest.is_sound() || manifest.end != end {
-            return Err("the snapshot's compacted segments do not end at its index".into());
-        }
         Ok(())
     }
 
@@ -654,6 +585,7 @@ impl Core {
         self.handle_role_change(effects);
         self.handle_ready(effects);
         self.handle_role_change(effects);
+        self.end_settled_dispute();
         if self.quarantined.is_some() {
             self.wake_followers(effects);
             // These entries are in the log, and the next leader may still commit them.
@@ -692,6 +624,7 @@ impl Core {
                 self.elections += 1;
             }
             self.appended.clear();
+            self.agreement.role_changed();
             self.last_index_at_heartbeat = None;
             // No follower has responded to a new leader yet, so all start out as in sync.
             self.commit_samples = [0; 2];
@@ -720,6 +653,10 @@ impl Core {
 
     pub fn replica(&self) -> u64 {
         self.replica
+    }
+
+    pub(crate) fn topic_id(&self) -> &str {
+        &self.state.topic_id
     }
 
     pub fn is_leader(&self) -> bool {

@@ -137,7 +137,7 @@ pub(super) struct Inner {
     pub(super) config: EngineConfig,
     /// The node's ID. It is 0 until assigned, and the node has no replicas until then.
     node: AtomicU64,
-    feature_level: AtomicU32,
+    pub(super) feature_level: AtomicU32,
     /// A new replica copies it under the lock of its shard, and so cannot miss a change.
     transaction_wait_ms: AtomicU32,
     workers: Vec<WorkerThread>,
@@ -385,8 +385,14 @@ impl Engine {
     ) -> Result<PartitionHandle, ReplicaError> {
         self.check_is_new(&new)?;
         let config = self.core_config(new.group, &new.settings, machine);
-        let settings = new.settings;
-        Ok(self.add(Core::create(config, new.into())?, settings))
+        let (settings, preferred) = (new.settings, new.preferred);
+        Core::write_files(
+            &config,
+            new.into(),
+            0,
+            self.inner.feature_level.load(Ordering::Acquire),
+        )?;
+        Ok(self.add(Core::open_new(config, preferred)?, settings))
     }
 
     pub(super) fn core_config(
@@ -550,9 +556,7 @@ impl Engine {
     pub(crate) fn begin_repair(&self, group: u64) -> Result<Repair, ReplicaError> {
         let dir = self.group_dir(group);
         let files = ReplicaFiles::new(Arc::clone(&self.inner.config.disk), &dir);
-        let Some(state) = files.load_state()? else {
-            return Err(ReplicaError::State(format!("{} holds no replica", dir.display())));
-        };
+        let state = files.require_state()?;
         let floor = durable_floor(&self.journal_record(group)?, &state);
         let disk = &self.inner.config.disk;
         // Replicas compact independently, so compacted files cannot be repaired from a peer.

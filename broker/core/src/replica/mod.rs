@@ -40,6 +40,7 @@ mod raft_log;
 mod recovery;
 mod remote_reads;
 mod runtime;
+mod set_aside;
 #[cfg(any(test, feature = "test-util"))]
 #[cfg_attr(not(test), allow(dead_code, reason = "parts serve only this crate's tests"))]
 pub mod simulation;
@@ -50,6 +51,7 @@ mod watch;
 pub use self::core::{Appended, Quarantine, StateMachine};
 pub use self::core::{Conditions, Expectations, FirstSequence, ReplicaView, STATE_BYTES_MAX};
 pub use self::core::{MirrorAppend, MirrorPosition, RemoteChange};
+pub(crate) use self::core::{Salvage, SalvageContext};
 pub use append_set::{Append, AppendResults, AppendSet};
 pub(crate) use cleanup::compaction_policy::{
     CompactionTriggers, ConfirmedSettings, SettingsRequest,
@@ -64,18 +66,20 @@ pub use engine::{
 #[cfg(any(test, feature = "test-util"))]
 pub use envelope::EntryKind;
 pub use epochs::EpochEnd;
-pub(crate) use files::directories::unless_corrupt;
+pub(crate) use files::directories::{stored_owner, unless_corrupt};
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};
 pub use partition_reader::Stored;
-pub(crate) use recovery::Continuation;
+pub(crate) use recovery::{Continuation, ReplicaCopy};
 pub use remote_reads::{Download, read_object};
 pub(crate) use remote_reads::{Downloader, DownloaderConfig};
 pub use runtime::deferral::{process_deferred_inputs, with_deferred_inputs};
 pub use runtime::input::MaySync;
 pub use runtime::published::TransferNotice;
+pub(crate) use set_aside::RetiredCopy;
 pub use state::aborted_index::AbortedTransaction;
+pub use state::digests::DIGESTS_LEVEL;
 pub use state::fences::CONDITIONS_LEVEL;
 pub use state::keyed_batches::{
     FINGERPRINTS_LEVEL, keyed_producer, stamp_fingerprint, stamp_idempotency_key,

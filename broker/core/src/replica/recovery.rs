@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_storage::{Compacted, HardState, Log, LogReader, LogStart, OpenSealed, StorageError};
-use highwater_wire::internal::{CopyHistory, UploadsContinuation};
+use highwater_wire::internal::{Conflict, CopyHistory, UploadsContinuation};
 
-use super::core::{Core, check_retained, joined_key};
+use super::core::{Core, CoreConfig, Salvage, SalvageContext, check_retained, joined_key};
 use super::engine::{Engine, PartitionSettings, ReplicaError};
 use super::files::checkpoint::ReplicaFiles;
-use super::files::directories::SET_ASIDE;
+use super::files::directories::{SET_ASIDE, unless_corrupt};
 use super::files::staging::{STAGING_PREFIX, clear, io};
 use super::handle::PartitionHandle;
+use super::runtime::input::{Input, Queue};
 
 /// Interval at which to poll for the end of a replay.
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -33,7 +34,7 @@ pub(crate) struct Continuation {
 }
 
 /// A copy of a group's log on this node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ReplicaCopy {
     /// The leader epoch of its last entry.
     pub(crate) leader_epoch: u64,
@@ -45,6 +46,10 @@ pub(crate) struct ReplicaCopy {
     pub(crate) set_aside: Option<PathBuf>,
     /// The copy is readable, but cannot serve because it may have lost its tail.
     pub(crate) is_incomplete: bool,
+    /// Where the copy departs from a leader's log, if it does.
+    pub(crate) conflict: Option<Conflict>,
+    /// What can be saved of a damaged copy. The epoch, index and offset are then those of that.
+    pub(crate) salvage: Option<Arc<Salvage>>,
 }
 
 impl ReplicaCopy {
@@ -54,27 +59,33 @@ impl ReplicaCopy {
             leader_epoch: log.term(last_index).unwrap_or(0),
             last_index,
             end_offset: log.next_offset(),
-            damage: None,
-            set_aside: None,
-            is_incomplete: false,
+            ..Self::default()
         }
+    }
+
+    fn ending_at(end: LogStart, set_aside: Option<PathBuf>) -> Self {
+        let LogStart { first_index, prev_term: leader_epoch, next_offset: end_offset } = end;
+        Self { leader_epoch, last_index: first_index - 1, end_offset, set_aside, ..Self::default() }
     }
 
     fn damaged(why: String, set_aside: Option<PathBuf>) -> Self {
-        let damage = Some(why);
-        Self {
-            leader_epoch: 0,
-            last_index: 0,
-            end_offset: 0,
-            damage,
-            set_aside,
-            is_incomplete: false,
-        }
+        Self { damage: Some(why), set_aside, ..Self::default() }
+    }
+
+    /// Describes the replica in place, which is damaged.
+    pub(crate) fn salvageable(why: String, salvage: Arc<Salvage>) -> Self {
+        let intact = Self::ending_at(salvage.end(), None);
+        Self { damage: Some(why), salvage: Some(salvage), ..intact }
+    }
+
+    /// Whether a group can be recovered from the copy.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.damage.is_none() || self.salvage.is_some()
     }
 
     /// Returns a sort key. A higher-ranked copy has every acknowledged entry of a lower-ranked one.
-    pub(crate) fn rank(&self) -> (bool, u64, u64) {
-        (self.damage.is_none(), self.leader_epoch, self.last_index)
+    pub(crate) fn rank(&self) -> (bool, u64, u64, bool) {
+        (self.is_usable(), self.leader_epoch, self.last_index, self.damage.is_none())
     }
 }
 
@@ -88,7 +99,29 @@ impl PartitionHandle {
             local_start_offset: log.start().next_offset.max(self.log_start_offset()),
             manifest_generation: self.remote_pointer().map_or(0, |it| it.manifest.generation),
             epoch_starts: last_epochs.map(|epoch| (epoch.term, epoch.base_offset)).collect(),
+            conflict_offset: self.shared.conflict.get().map(|conflict| conflict.offset),
+            store_conflict_offset: self.store_conflict(),
+            salvage: None,
         }
+    }
+
+    /// Records the offset from which the uploader of `leader_epoch` has found records in the object
+    /// store that this log lacks, if any.
+    #[doc(hidden)]
+    pub fn report_store_conflict(&self, leader_epoch: u64, offset: Option<u64>) {
+        *self.shared.store_conflict.lock() = offset.map(|offset| (leader_epoch, offset));
+    }
+
+    fn store_conflict(&self) -> Option<u64> {
+        let (leader_epoch, offset) = (*self.shared.store_conflict.lock())?;
+        (leader_epoch == self.leader_epoch()).then_some(offset)
+    }
+
+    /// Makes the group elect a leader in an epoch above `leader_epoch`, and waits for that.
+    pub(crate) async fn raise_epoch(&self, leader_epoch: u64) {
+        let mut view = self.shared.view.subscribe();
+        self.inbox.push(Input::RaiseTerm { group: self.shared.group, term: leader_epoch });
+        _ = view.wait_for(|now| now.term > leader_epoch && now.leader != 0).await;
     }
 
     /// Waits until this replica has applied every entry that it knows to be committed.
@@ -106,9 +139,11 @@ impl Engine {
     pub(crate) fn copies(&self, group: u64) -> Result<Vec<ReplicaCopy>, StorageError> {
         let mut copies = Vec::new();
         match self.get(group) {
-            Some(handle) => copies.push(match handle.quarantined() {
-                Some(quarantine) => ReplicaCopy::damaged(quarantine.why, None),
-                None => ReplicaCopy::from_log(&handle.shared.reader.log),
+            Some(handle) => copies.push(match (handle.quarantined(), self.conflict_of(group)) {
+                (Some(quarantine), None) => ReplicaCopy::damaged(quarantine.why, None),
+                (_, conflict) => {
+                    ReplicaCopy { conflict, ..ReplicaCopy::from_log(&handle.shared.reader.log) }
+                }
             }),
             None if !self.lacks_directory(group) => {
                 let mut copy = self.inspect_copy(&self.group_dir(group), None)?;
@@ -133,6 +168,18 @@ impl Engine {
         Ok(copies)
     }
 
+    /// Returns the conflict for which a group's replica is quarantined.
+    pub(crate) fn conflict_of(&self, group: u64) -> Option<Conflict> {
+        self.get(group)?.shared.conflict.get().copied()
+    }
+
+    /// Surveys a replica that has failed. Blocks while it reads all of it.
+    pub(crate) fn survey(&self, context: &SalvageContext) -> Result<Salvage, StorageError> {
+        let saved = unless_corrupt(self.journal_record(context.group).map(Some))?;
+        let files = ReplicaFiles::new(Arc::clone(self.disk()), &self.group_dir(context.group));
+        Salvage::survey(&files, &saved.unwrap_or_default(), context)
+    }
+
     /// Describes one of [`Self::copies`] for a comparison with the object store. Blocks.
     pub(crate) fn history_of(&self, group: u64, copy: &ReplicaCopy) -> CopyHistory {
         if let Some(handle) = self.get(group).filter(|_| copy.set_aside.is_none()) {
@@ -141,12 +188,15 @@ impl Engine {
         let dir = copy.set_aside.clone().unwrap_or_else(|| self.group_dir(group));
         // Without the file, the copy is assumed to have all records and to know of no upload, which
         // can only make the recovery more cautious.
-        let state = ReplicaFiles::new(Arc::clone(self.disk()), &dir).load_state();
-        let state = state.ok().flatten().unwrap_or_default();
+        let stored =
+            || ReplicaFiles::new(Arc::clone(self.disk()), &dir).load_state().ok().flatten();
+        let salvaged = copy.salvage.as_ref().map(|salvage| salvage.state().clone());
+        let state = salvaged.or_else(stored).unwrap_or_default();
         let pointer = state.remote.unwrap_or_default();
         CopyHistory {
             local_start_offset: pointer.local_start_offset.max(state.log_start_offset),
             manifest_generation: pointer.generation,
+            salvage: copy.salvage.as_ref().map(|salvage| salvage.report().clone()),
             ..CopyHistory::default()
         }
     }
@@ -158,14 +208,7 @@ impl Engine {
         set_aside: Option<PathBuf>,
     ) -> Result<ReplicaCopy, StorageError> {
         match self.peek_end(dir) {
-            Ok(end) => Ok(ReplicaCopy {
-                leader_epoch: end.prev_term,
-                last_index: end.first_index - 1,
-                end_offset: end.next_offset,
-                damage: None,
-                set_aside,
-                is_incomplete: false,
-            }),
+            Ok(end) => Ok(ReplicaCopy::ending_at(end, set_aside)),
             Err(error @ StorageError::Io { .. }) => Err(error),
             Err(error) => Ok(ReplicaCopy::damaged(error.to_string(), set_aside)),
         }
@@ -185,21 +228,16 @@ impl Engine {
         Ok(log.end)
     }
 
-    /// Makes the best local copy the sole member of its group, with ID `replica`. It will lead in a
-    /// term above `leader_epoch`. With a `continuation`, a successor of the copy becomes that member.
-    /// The caller must then open the replica.
+    /// Makes the `best` local copy the sole member of its group, with ID `replica`. It will lead in
+    /// a term above `leader_epoch`. With a `continuation`, a successor of the copy becomes that
+    /// member. The group must be out of service, and the caller must then open the replica.
     pub(crate) async fn recover_as_sole_member(
         &self,
         group: u64,
-        replica: u64,
-        leader_epoch: u64,
+        best: &ReplicaCopy,
+        (replica, leader_epoch): (u64, u64),
         continuation: Option<Continuation>,
     ) -> Result<(), ReplicaError> {
-        self.take_out_of_service(group).await;
-        let best = self.copies(group)?.into_iter().find(|copy| copy.damage.is_none());
-        let Some(best) = best else {
-            return Err(ReplicaError::State("this node has no readable copy of the log".into()));
-        };
         if let Some(from) = &best.set_aside {
             if !self.lacks_directory(group) {
                 self.set_aside(group).await?;
@@ -217,10 +255,10 @@ impl Engine {
             return Ok(Core::make_sole_member(&config, commit, replica, self.node())?);
         };
         // Until the last step, a crash leaves only the fenced copy, and the recovery can be repeated.
-        let staging = self.groups_dir().join(format!("{STAGING_PREFIX}{group}"));
+        let staging = self.staging_dir(group);
         clear(&**self.disk(), &staging)?;
         Core::write_continuation(&config, commit, &staging, (replica, self.node()), &continuation)?;
-        // The store's objects have not been verified, so the copy's records may yet be needed.
+        // Only some of the store's objects have been verified, so the copy's records may yet be needed.
         if best.end_offset > 0 {
             self.set_aside(group).await?;
         } else {
@@ -228,6 +266,39 @@ impl Engine {
         }
         self.store_hard_state(replica, state)?;
         Ok(self.move_into_place(&staging, group)?)
+    }
+
+    /// Writes what is intact of a damaged copy next to the copies that were set aside, and returns
+    /// it as one of them. Its records below `remote_to` will be read from the object store. Blocks.
+    pub(crate) fn rewrite(
+        &self,
+        group: u64,
+        salvage: &Salvage,
+        settings: &PartitionSettings,
+        remote_to: u64,
+    ) -> Result<ReplicaCopy, ReplicaError> {
+        let (disk, staging) = (&**self.disk(), self.staging_dir(group));
+        let space = disk.space(&self.groups_dir()).ok().flatten();
+        if let Some(space) = space.filter(|space| space.free_bytes < salvage.bytes()) {
+            return Err(ReplicaError::State(format!(
+                "salvaging the replica needs {} free bytes on its disk, which has {}",
+                salvage.bytes(),
+                space.free_bytes
+            )));
+        }
+        clear(disk, &staging)?;
+        let config = CoreConfig { dir: staging.clone(), ..self.core_config(group, settings, None) };
+        if let Err(error) = salvage.rewrite(&config, remote_to) {
+            clear(disk, &staging)?;
+            return Err(error.into());
+        }
+        // A start clears staging directories, and the damaged copy is about to be moved.
+        let to = self.move_aside(&staging, &format!("{group}-salvaged"))?;
+        Ok(self.inspect_copy(&to, Some(to.clone()))?)
+    }
+
+    fn staging_dir(&self, group: u64) -> PathBuf {
+        self.groups_dir().join(format!("{STAGING_PREFIX}{group}"))
     }
 
     /// The hard state must be durable before a replica takes its new ID.

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use highwater_remote::format::{ListedObject, Name, ObjectBuilder};
+use highwater_storage::StoredEntry;
 
 use super::TieringError;
 use crate::error::BrokerError;
@@ -24,7 +25,18 @@ pub(super) fn estimate_bytes(handle: &PartitionHandle, offsets: &Range<u64>) -> 
 
 /// Returns when the batch at `offset` was appended. Blocks.
 pub(super) fn append_time_ms(handle: &PartitionHandle, offset: u64) -> Option<i64> {
-    Some(read(handle, offset, 1).ok()?.entries.first()?.meta.append_time_ms)
+    Some(entry_at(handle, offset).ok()??.meta.append_time_ms)
+}
+
+/// Returns the batch or marker at `offset`, unless the stable part of the log ends before. Blocks.
+pub(super) fn entry_at(
+    handle: &PartitionHandle,
+    offset: u64,
+) -> Result<Option<StoredEntry>, BrokerError> {
+    if offset >= handle.replica_view().stable_offset {
+        return Ok(None);
+    }
+    Ok(read(handle, offset, 1)?.entries.into_iter().next())
 }
 
 /// Encodes about `bytes` of the records at the start of `offsets` as an object. Blocks.

@@ -11,6 +11,7 @@ mod changes;
 pub(super) mod eviction;
 mod grace;
 mod hand_over;
+mod history;
 mod sweep;
 
 use std::collections::BTreeMap;
@@ -136,6 +137,8 @@ pub(super) struct Uploader {
     handovers: u64,
     /// Whether the directory may hold a former owner's later manifests.
     follows_hand_over: bool,
+    /// Whether the log is known to have everything in the store.
+    has_checked_history: bool,
     sweep: Sweep,
     /// The inherited garbage whose delay is running.
     superseded: Option<Superseded>,
@@ -148,6 +151,12 @@ pub(super) fn pending_offsets(handle: &PartitionHandle) -> Range<u64> {
     let view = handle.replica_view();
     let start = handle.remote_pointer().map_or(0, |it| it.end_offset).max(view.log_start_offset);
     start..view.stable_offset.max(start)
+}
+
+/// Removes an earlier leader's orphan from the end of a manifest that an operator has rebuilt.
+fn within(pointer: RemotePointer, mut manifest: Manifest) -> Manifest {
+    manifest.objects.retain(|object| object.base_offset < pointer.end_offset);
+    manifest
 }
 
 impl Uploader {
@@ -178,6 +187,7 @@ impl Uploader {
             has_upload_failed: false,
             handovers: 0,
             follows_hand_over: false,
+            has_checked_history: false,
             superseded: None,
             progress: Arc::default(),
         })
@@ -209,6 +219,11 @@ impl Uploader {
         if std::mem::replace(&mut self.handovers, handovers) < handovers {
             // The former owner may have deleted what this uploader remembers.
             (self.summary, self.uploaded, self.follows_hand_over) = (None, None, true);
+            self.has_checked_history = false;
+        }
+        if !self.has_checked_history {
+            self.check_history().await?;
+            self.has_checked_history = true;
         }
         let Some(pointer) = self.handle.remote_pointer() else { return self.upload().await };
         if self.host.policy().mode == Mode::Delete && pointer.bytes > 0 {
@@ -249,7 +264,7 @@ impl Uploader {
                 }
                 self.committed_manifest(pointer).await?
             }
-            read => read?,
+            read => within(pointer, read?),
         };
         self.summary = Some(Summary::new(pointer, &manifest));
         drop(slot);
@@ -376,11 +391,13 @@ impl Uploader {
                     return Ok(Manifest::default());
                 }
                 Err(TieringError::Blocked(format!(
-                    "{error}; restore that manifest, or trim the partition to offset {}",
+                    "{error}; restore that manifest, run 'broker-cli remote rebuild-manifest {}', or \
+                     trim the partition to offset {}",
+                    self.directory.key(pointer.manifest, Kind::Manifest),
                     pointer.end_offset
                 )))
             }
-            result => result,
+            result => result.map(|manifest| within(pointer, manifest)),
         }
     }
 

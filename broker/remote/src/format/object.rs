@@ -122,6 +122,38 @@ impl Object {
     }
 }
 
+impl ListedObject {
+    /// Verifies an object whose manifest is lost, and returns its entry for a new one.
+    pub fn describe(
+        name: Name,
+        bytes: &Bytes,
+        last_append_time_ms: i64,
+    ) -> Result<Self, FormatError> {
+        let base_offset = offsets_of(&read_header(bytes)?).start;
+        let (mut batch_bytes, mut end_offset) = (0, base_offset);
+        // The index starts where the bytes no longer continue the batches.
+        while let Ok(header) = read_header(&bytes[batch_bytes..])
+            && offsets_of(&header).start == end_offset
+        {
+            (batch_bytes, end_offset) =
+                (batch_bytes + header.total_bytes(), offsets_of(&header).end);
+        }
+        let listed = Self {
+            name,
+            base_offset,
+            end_offset,
+            bytes: bytes.len() as u64,
+            batch_bytes: batch_bytes as u64,
+            index_checksum: crc32fast::hash(&bytes[batch_bytes..]),
+            last_append_time_ms,
+            ..Self::default()
+        };
+        let Object { batches, index } = Object::decode(&listed, bytes)?;
+        let max_timestamp_ms = batches.iter().map(Batch::max_timestamp_ms).fold(i64::MIN, i64::max);
+        Ok(Self { max_timestamp_ms, last_epoch: index.epoch_at(end_offset - 1), ..listed })
+    }
+}
+
 /// Encodes an object from consecutive batches.
 #[derive(Debug, Default)]
 pub struct ObjectBuilder {

@@ -1,62 +1,10 @@
 //! Tests of how a partition's manifests are grouped into histories.
 
 use futures::executor::block_on;
-use highwater_wire::batch::{BatchBuilder, Compression};
 
 use super::*;
-use crate::format::ObjectBuilder;
+use crate::test_writer::{DIRECTORY, Writer};
 use crate::{Fault, MemoryStore, Operation};
-
-const DIRECTORY: &str = "cluster/topic/0";
-
-/// One leader's uploads.
-#[derive(Clone)]
-struct Writer {
-    store: MemoryStore,
-    generation: u64,
-    manifest: Manifest,
-}
-
-impl Writer {
-    fn new(store: &MemoryStore, epoch: u64) -> Self {
-        Self { store: store.clone(), generation: epoch << 32, manifest: Manifest::default() }
-    }
-
-    fn successor(&self, epoch: u64) -> Self {
-        Self { generation: epoch << 32, ..self.clone() }
-    }
-
-    fn next_name(&mut self) -> Name {
-        self.generation += 1;
-        Name { generation: self.generation, random: 0 }
-    }
-
-    fn put_object(&mut self, offsets: Range<u64>, value: &str) -> ListedObject {
-        let mut builder = ObjectBuilder::default();
-        for offset in offsets {
-            let mut batch = BatchBuilder::new(Compression::None);
-            batch.push(0, None, Some(value.as_bytes()), &[]).unwrap();
-            let stored = [&offset.to_be_bytes()[..], &batch.build().unwrap()[8..]].concat();
-            builder.push(&stored, 6, 0).unwrap();
-        }
-        let (listed, bytes) = builder.finish(self.next_name()).unwrap();
-        self.store.insert(&listed.name.key(DIRECTORY, Kind::Object), bytes);
-        listed
-    }
-
-    /// Returns the manifest's key.
-    fn upload(&mut self, offsets: Range<u64>, value: &str) -> String {
-        let listed = self.put_object(offsets, value);
-        self.manifest.objects.push(listed);
-        self.put_manifest()
-    }
-
-    fn put_manifest(&mut self) -> String {
-        let key = self.next_name().key(DIRECTORY, Kind::Manifest);
-        self.store.insert(&key, self.manifest.encode().unwrap());
-        key
-    }
-}
 
 fn read(store: &MemoryStore) -> StoredPartition {
     block_on(StoredPartition::read(store, DIRECTORY)).unwrap()

@@ -1,5 +1,5 @@
-//! ClusterService, RecoveryService, ReplicationService and UpgradeService of one listener. The rules
-//! and permissions are in [`crate::service`].
+//! ClusterService, RecoveryService, SetAsideService, ReplicationService and UpgradeService of one
+//! listener. The rules and permissions are in [`crate::service`].
 
 use futures::StreamExt;
 use highwater_transport::grpc::UNOPTIMIZED_HEADER;
@@ -24,6 +24,8 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/CheckHealth", context, check_health);
     calls.unary("/highwater.v1.ClusterService/Recover", context, recover);
     calls.unary("/highwater.v1.RecoveryService/Recover", context, recover_with_uploads);
+    calls.unary("/highwater.v1.SetAsideService/List", context, list_set_aside);
+    calls.unary("/highwater.v1.SetAsideService/Read", context, read_set_aside);
     calls.unary("/highwater.v1.ReplicationService/SetReplicationFactor", context, set_factor);
     calls.unary("/highwater.v1.UpgradeService/FinalizeUpgrade", context, finalize_upgrade);
 }
@@ -140,6 +142,22 @@ async fn recover(
     context.respond(
         context.service.cluster().recover(&caller_of(&request)?, request.into_inner()).await,
     )
+}
+
+async fn list_set_aside(
+    context: ListenerContext,
+    request: Request<v1::ListSetAsideRequest>,
+) -> Result<Response<v1::ListSetAsideResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.service.cluster().list_set_aside(&caller, request.into_inner()).await)
+}
+
+async fn read_set_aside(
+    context: ListenerContext,
+    request: Request<v1::ReadSetAsideRequest>,
+) -> Result<Response<v1::ReadSetAsideResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.service.cluster().read_set_aside(&caller, request.into_inner()).await)
 }
 
 async fn recover_with_uploads(

@@ -136,7 +136,7 @@ async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failu
         };
         new_records += copied.iter().map(|result| result.new_records).sum::<u64>();
         new_bytes += copied.iter().map(|result| result.new_bytes).sum::<u64>();
-        run.missing.extend(copied.iter().filter_map(|result| result.missing.clone()));
+        run.missing.extend(copied.iter().flat_map(|result| result.missing.clone()));
         unreadable.extend(copied.iter().flat_map(|result| result.unreadable.clone()));
         if copied.iter().any(|result| result.is_rolled_back) {
             warn(format!(
@@ -208,7 +208,7 @@ impl Creator<'_> {
                 .into_iter()
                 .partition(|source| source.is_compacted() || trimmed.contains(&source.topic.id));
             let mut copies = self.copy(shrinking, &cut).await?;
-            let is_complete = copies.values().all(|copy| copy.missing.is_none());
+            let is_complete = copies.values().all(|copy| copy.missing.is_empty());
             let is_whole = !copies.values().any(|copy| copy.may_split_transactions);
             if (is_complete && (is_whole || cut.pause_error.is_some())) || cuts == CUTS_MAX {
                 copies.extend(self.copy(others, &cut).await?);

@@ -1,18 +1,20 @@
-//! `cluster recover --all`: recovers every partition that has no leader, and first the metadata if
-//! that is needed and all nodes respond.
+//! `cluster recover --all`: recovers every partition that has no leader or is in conflict, and
+//! first the metadata if that is needed and all nodes respond.
 //!
-//! The broker rejects the recovery of a partition that can still elect a leader, so the command is
-//! safe to repeat.
+//! The broker rejects the recovery of a partition that needs none, so the command is safe to repeat.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_client::{Admin, ClusterInfo, Copies, Lost, RecoveryPlan, UploadsChoice};
+use highwater_client::{
+    Admin, ClusterInfo, Code, Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice,
+};
 use serde::Serialize;
 
 use super::{
-    INTERNAL_LOSSES, METADATA, StoreView, caveat, describe_loss, describe_recovery, plan_from, rank,
+    INTERNAL_LOSSES, LOST_EVENTS_HINT, LossView, METADATA, StoreView, caveat, describe_loss,
+    describe_recovery, is_in_conflict, plan_from, rank, sets_events_aside, usable,
 };
 use crate::commands::{RETRY_BACKOFF, Session};
 use crate::env;
@@ -47,19 +49,51 @@ struct Recovery {
     /// Whether the partition continues from the object store instead of the chosen copy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     continues_uploads: bool,
-    /// Which uploaded events are given up or damaged.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    upload_warnings: Vec<String>,
+    /// Which events are given up or damaged. The key has its released name.
+    #[serde(rename = "upload_warnings", skip_serializing_if = "Vec::is_empty")]
+    losses: Vec<String>,
+    #[serde(flatten)]
+    loss: LossView,
+    /// In a conflict: what a recovery from the other side would give up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    alternative: Option<String>,
+}
+
+/// A partition that may need a recovery.
+struct Candidate {
+    topic: String,
+    partition: u32,
+    is_available: bool,
+}
+
+/// Chooses the copy to recover from, which must be on node `from` if that is given.
+fn choose(found: &Copies, from: Option<u64>) -> Option<&ReplicaCopy> {
+    let mut allowed = usable(found).filter(|copy| from.is_none_or(|node| node == copy.node));
+    if !is_in_conflict(found) {
+        let best = usable(found).map(rank).max();
+        return allowed.find(|copy| Some(rank(copy)) == best);
+    }
+    // Neither side has all events. One that was only elected later has nothing to keep.
+    allowed.min_by_key(|copy| {
+        let plan = plan_from(found, copy.node);
+        let has_events = plan.is_some_and(|plan| Some(plan.end_offset) > plan.conflict_offset);
+        (!plan.is_some_and(|plan| plan.is_serving), !has_events)
+    })
+}
+
+/// Describes a recovery from the side of a conflict that `chosen` is not on.
+fn alternative(found: &Copies, chosen: u64) -> Option<String> {
+    let own = plan_from(found, chosen).filter(|plan| plan.conflict_offset.is_some())?;
+    let is_other_side =
+        |plan: &&RecoveryPlan| plan.obstacle.is_none() && plan.warnings != own.warnings;
+    let other = usable(found).filter_map(|copy| plan_from(found, copy.node)).find(is_other_side)?;
+    Some(format!("with --from {}, it instead {}", other.node, other.warnings.join(", and ")))
 }
 
 impl Recovery {
-    /// Chooses the most complete readable copy, which must be on node `from` if that is given.
     fn plan(topic: String, partition: u32, found: Copies, from: Option<u64>) -> Self {
-        let readable = || found.copies.iter().filter(|copy| copy.damage.is_empty());
-        let best = readable().map(rank).max();
-        let chosen =
-            readable().find(|it| Some(rank(it)) == best && from.is_none_or(|id| id == it.node));
-        let error = match (chosen, best) {
+        let chosen = choose(&found, from);
+        let error = match (chosen, usable(&found).next()) {
             (Some(_), _) => None,
             (None, Some(_)) => Some("another node has a more complete copy"),
             (None, None) if found.uploaded.is_some() || found.store_error.is_some() => Some(
@@ -80,7 +114,9 @@ impl Recovery {
             error: error.map(str::to_owned),
             store: StoreView::new(&found),
             continues_uploads: false,
-            upload_warnings: Vec::new(),
+            losses: Vec::new(),
+            loss: LossView::default(),
+            alternative: chosen.and_then(|copy| alternative(&found, copy.node)),
         };
         recovery.follow(chosen.and_then(|copy| plan_from(&found, copy.node)));
         recovery
@@ -90,7 +126,7 @@ impl Recovery {
     fn follow(&mut self, plan: Option<&RecoveryPlan>) {
         let Some(plan) = plan else { return };
         (self.end_offset, self.continues_uploads) = (Some(plan.end_offset), plan.continues_uploads);
-        self.upload_warnings.clone_from(&plan.warnings);
+        (self.losses, self.loss) = (plan.warnings.clone(), plan.into());
         self.error.clone_from(&plan.obstacle);
     }
 
@@ -108,6 +144,7 @@ impl Recovery {
         match admin.recover_with(lost, Some(from), choice).await {
             Ok(found) => {
                 (self.recovered, self.store) = (true, StoreView::new(&found));
+                self.alternative = None;
                 self.follow(plan_from(&found, from));
             }
             Err(error) => self.error = Some(error.to_string()),
@@ -128,11 +165,11 @@ pub(crate) async fn run(
     let mut cluster = wait_for(session, admin, METADATA_LEADER_WAIT, has_leader).await?;
     // Nodes are expected to respond only if all of them have just done so.
     let mut silent_until = env::now();
-    if !has_leader(&cluster) {
-        if topic.is_some() || from.is_some() {
-            return Err(leaderless_metadata());
-        }
-        recover_metadata(session, admin, dry_run).await?;
+    let is_everything = topic.is_none() && from.is_none();
+    if !is_everything && !has_leader(&cluster) {
+        return Err(leaderless_metadata());
+    }
+    if is_everything && recover_metadata(session, admin, has_leader(&cluster), dry_run).await? {
         let has_all = |it: &ClusterInfo| has_leader(it) && it.nodes.iter().all(|node| node.alive);
         cluster = wait_for(session, admin, REJOIN_WAIT, has_all).await?;
         silent_until = env::now() + REJOIN_WAIT;
@@ -142,10 +179,11 @@ pub(crate) async fn run(
             "--from: node {from} is not a live node of the cluster"
         )));
     }
+    let blocked = &blocked_uploads(admin, topic.as_deref()).await;
     let (mut recoveries, unlisted) = loop {
         let (lost, unlisted) = match &topic {
-            Some(topic) => (unavailable_in(session, admin, topic.clone()).await?, 0),
-            None => unavailable_in_cluster(session, admin).await?,
+            Some(topic) => (candidates_in(session, admin, topic.clone(), blocked).await?, 0),
+            None => candidates_in_cluster(session, admin, blocked).await?,
         };
         let recoveries = plan(admin, lost, from, choice).await?;
         if recoveries.iter().all(|it| it.silent_nodes.is_empty()) || env::now() >= silent_until {
@@ -172,10 +210,15 @@ pub(crate) async fn run(
         let message = format!("cannot recover {}", count(failed + unlisted, "partition"));
         return Err(Failure::error(message).hint(hint));
     }
-    if recoveries.iter().any(|it| it.recovered) {
-        output::notice(
-            "replace the lost nodes; 'cluster health --wait' returns once every partition has all its replicas",
-        );
+    let recovered = || recoveries.iter().filter(|it| it.recovered);
+    if recovered().any(|it| it.loss.conflict_offset.is_some()) {
+        output::notice(LOST_EVENTS_HINT);
+    }
+    let wait = "'cluster health --wait' returns once every partition has all its replicas";
+    match recovered().map(|it| it.silent_nodes.len()).max() {
+        None => {}
+        Some(0) if cluster.nodes.iter().all(|node| node.alive) => output::notice(wait),
+        Some(_) => output::notice(&format!("replace the lost nodes; {wait}")),
     }
     Ok(())
 }
@@ -203,67 +246,124 @@ fn leaderless_metadata() -> Failure {
     )
 }
 
-/// Recovers the metadata from its most complete copy, if every node has shown its copies. Otherwise
-/// only the operator knows whether a better one will return.
-async fn recover_metadata(session: &Session, admin: &Admin, dry_run: bool) -> Result<(), Failure> {
+/// Recovers the metadata if it needs that, and every node has shown its copies. Otherwise only the
+/// operator knows whether a better one will return. Returns whether it was recovered.
+async fn recover_metadata(
+    session: &Session,
+    admin: &Admin,
+    has_leader: bool,
+    dry_run: bool,
+) -> Result<bool, Failure> {
     let choice = UploadsChoice::Fail;
-    let Ok(found) = admin.recover_with(Lost::Metadata, None, choice).await else {
-        return Err(leaderless_metadata());
+    let found = match admin.recover_with(Lost::Metadata, None, choice).await {
+        Ok(found) => found,
+        Err(error) if has_leader => {
+            output::notice(&format!("warning: {METADATA} was not checked for conflicts: {error}"));
+            return Ok(false);
+        }
+        Err(error) => {
+            let context = "the metadata group has no leader; looking for its copies";
+            return Err(Failure::from(error).context(context));
+        }
     };
+    if has_leader && !is_in_conflict(&found) {
+        return Ok(false);
+    }
     let is_lost = found.copies.iter().any(|copy| copy.is_set_aside || !copy.damage.is_empty());
-    let best = found.copies.iter().find(|copy| copy.damage.is_empty());
-    let Some(best) = best.filter(|_| is_lost && found.silent_nodes.is_empty()) else {
-        return Err(leaderless_metadata());
-    };
-    let loss = describe_recovery(METADATA, best.node, &found, &[]);
+    let best =
+        choose(&found, None).filter(|_| has_leader || (is_lost && found.silent_nodes.is_empty()));
+    let Some(&ReplicaCopy { node, .. }) = best else { return Err(leaderless_metadata()) };
+    let loss = describe_recovery(METADATA, node, &found, &[]);
     if dry_run {
-        return Err(leaderless_metadata().hint(format!("without --dry-run, this first {loss}")));
+        let problem = match has_leader {
+            true => Failure::error("nothing was done: the replicas of the metadata conflict"),
+            false => leaderless_metadata(),
+        };
+        return Err(problem.hint(format!("without --dry-run, this first {loss}")));
     }
     output::confirm(session.yes, &loss)?;
-    let recovered = admin.recover_with(Lost::Metadata, Some(best.node), choice).await;
+    let recovered = admin.recover_with(Lost::Metadata, Some(node), choice).await;
     recovered.map_err(|error| Failure::from(error).context(&format!("recovering {METADATA}")))?;
-    output::notice(&format!("{METADATA} was recovered from node {}", best.node));
-    caveat(&found, best.node).iter().for_each(|caveat| output::notice(caveat));
-    Ok(())
+    output::notice(&format!("{METADATA} was recovered from node {node}"));
+    caveat(&found, node).iter().for_each(|caveat| output::notice(caveat));
+    if let Some(plan) = plan_from(&found, node) {
+        plan.warnings.iter().for_each(|warning| output::notice(&format!("the recovery {warning}")));
+        if sets_events_aside(plan, Lost::Metadata) {
+            output::notice(LOST_EVENTS_HINT);
+        }
+    }
+    Ok(true)
 }
 
 async fn plan(
     admin: &Admin,
-    lost: Vec<(String, u32)>,
+    candidates: Vec<Candidate>,
     from: Option<u64>,
     choice: UploadsChoice,
 ) -> Result<Vec<Recovery>, Failure> {
-    let plans = stream::iter(lost).map(|(topic, partition)| async move {
-        let context = format!("looking for copies of partition {partition} of '{topic}'");
-        // The client limits this call, which can take longer than the session's timeout.
-        let found = admin.recover_with(Lost::Partition(&topic, partition), None, choice).await;
-        let found = found.map_err(|error| Failure::from(error).context(&context));
-        found.map(|found| Recovery::plan(topic, partition, found, from))
-    });
-    plans.buffered(CONCURRENT_REQUESTS_MAX).try_collect().await
+    let plans =
+        stream::iter(candidates).map(|Candidate { topic, partition, is_available }| async move {
+            let context = format!("looking for copies of partition {partition} of '{topic}'");
+            // The client limits this call, which can take longer than the session's timeout.
+            let found = admin.recover_with(Lost::Partition(&topic, partition), None, choice).await;
+            let found = found.map_err(|error| Failure::from(error).context(&context))?;
+            let is_needed = !is_available || is_in_conflict(&found);
+            Ok::<_, Failure>(Vec::from_iter(
+                is_needed.then(|| Recovery::plan(topic, partition, found, from)),
+            ))
+        });
+    plans.buffered(CONCURRENT_REQUESTS_MAX).try_concat().await
 }
 
-async fn unavailable_in(
+/// Returns the partitions whose uploads fail, which a conflict with the object store may cause.
+async fn blocked_uploads(admin: &Admin, topic: Option<&str>) -> BTreeSet<(String, u32)> {
+    match admin.remote_status(topic).await {
+        Ok(status) => {
+            let failing = status.partitions.into_iter().filter(|it| it.error.is_some());
+            failing.map(|it| (it.topic, it.partition)).collect()
+        }
+        Err(error) => {
+            if error.code() != Code::Unimplemented {
+                output::notice(&format!(
+                    "warning: uploads were not checked for conflicts: {error}"
+                ));
+            }
+            BTreeSet::new()
+        }
+    }
+}
+
+/// Returns the partitions that are unavailable, have a quarantined replica, or are `blocked` from
+/// uploading.
+async fn candidates_in(
     session: &Session,
     admin: &Admin,
     topic: String,
-) -> Result<Vec<(String, u32)>, Failure> {
+    blocked: &BTreeSet<(String, u32)>,
+) -> Result<Vec<Candidate>, Failure> {
     let described =
         session.with_timeout(&format!("describing '{topic}'"), admin.get_topic(&topic)).await?;
-    Ok(described.unavailable_partitions().into_iter().map(|it| (topic.clone(), it)).collect())
+    let candidates = described.partitions.iter().filter_map(|it| {
+        let (key, is_available) = ((topic.clone(), it.partition), it.offsets().is_some());
+        let is_suspect = !is_available || !it.quarantined.is_empty() || blocked.contains(&key);
+        is_suspect.then_some(Candidate { topic: key.0, partition: key.1, is_available })
+    });
+    Ok(candidates.collect())
 }
 
 /// Also returns the number of unavailable partitions in topics that the user may not see.
-async fn unavailable_in_cluster(
+async fn candidates_in_cluster(
     session: &Session,
     admin: &Admin,
-) -> Result<(Vec<(String, u32)>, usize), Failure> {
+    blocked: &BTreeSet<(String, u32)>,
+) -> Result<(Vec<Candidate>, usize), Failure> {
     let topics = session.with_timeout("listing topics", admin.list_topics(true)).await?;
-    let lost = stream::iter(topics).map(|topic| unavailable_in(session, admin, topic.name));
-    let lost: Vec<_> = lost.buffered(CONCURRENT_REQUESTS_MAX).try_concat().await?;
+    let found =
+        stream::iter(topics).map(|topic| candidates_in(session, admin, topic.name, blocked));
+    let found: Vec<_> = found.buffered(CONCURRENT_REQUESTS_MAX).try_concat().await?;
     let health = session.with_timeout("checking the cluster's health", admin.health()).await?;
-    let unlisted = (health.leaderless_partitions as usize).saturating_sub(lost.len());
-    Ok((lost, unlisted))
+    let listed = found.iter().filter(|it| !it.is_available).count();
+    Ok((found, (health.leaderless_partitions as usize).saturating_sub(listed)))
 }
 
 async fn execute(admin: &Admin, recoveries: &mut [Recovery], choice: UploadsChoice) {
@@ -303,8 +403,9 @@ fn describe(recoveries: &[Recovery]) -> Option<String> {
         0 => String::new(),
         continued => format!(", and is the object store for {continued}"),
     };
-    for Recovery { topic, partition, upload_warnings, .. } in planned() {
-        uploads.extend(upload_warnings.iter().map(|it| format!("; {topic}/{partition} {it}")));
+    for Recovery { topic, partition, losses, alternative, .. } in planned() {
+        uploads.extend(losses.iter().map(|it| format!("; {topic}/{partition} {it}")));
+        uploads.extend(alternative.iter().map(|it| format!(" ({it})")));
     }
     (!topics.is_empty()).then(|| {
         format!(
@@ -318,7 +419,7 @@ fn describe(recoveries: &[Recovery]) -> Option<String> {
 
 fn recovery_table(recoveries: &[Recovery]) -> String {
     if recoveries.is_empty() {
-        return "found no partition without a leader\n".to_owned();
+        return "found no partition without a leader or in conflict\n".to_owned();
     }
     let rows = recoveries.iter().map(|it| {
         let mut state = match (&it.error, it.recovered, it.continues_uploads) {
@@ -330,7 +431,7 @@ fn recovery_table(recoveries: &[Recovery]) -> String {
         };
         state.extend(it.store.uploaded.iter().map(|uploaded| uploaded.describe()));
         if it.error.is_none() {
-            state.extend(it.warning.iter().chain(&it.upload_warnings).cloned());
+            state.extend(it.warning.iter().chain(&it.losses).chain(&it.alternative).cloned());
             let unknown = it.store.store_error.iter();
             state.extend(unknown.map(|error| format!("the object store was not checked: {error}")));
         }

@@ -146,6 +146,26 @@ pub fn take_back(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHead
 
 /// Returns an empty batch that occupies `offsets` offsets, which must be in `1..=i32::MAX`.
 pub fn gap(offsets: u32) -> Bytes {
+    // -1 means no timestamp, as in Kafka.
+    empty_batch(offsets, -1)
+}
+
+/// The base timestamp that marks a [`loss`]. An empty batch has no other use for the field.
+const LOSS_TIMESTAMP: i64 = -2;
+
+/// Returns a [`gap`] that stands for events which were lost, rather than deleted on purpose.
+pub fn loss(offsets: u32) -> Bytes {
+    empty_batch(offsets, LOSS_TIMESTAMP)
+}
+
+/// Whether `batch` is a [`loss`].
+#[inline]
+pub fn is_loss(batch: &[u8]) -> bool {
+    batch.len() == HEADER_BYTES
+        && BatchHeader::read(batch).is_ok_and(|header| header.base_timestamp_ms == LOSS_TIMESTAMP)
+}
+
+fn empty_batch(offsets: u32, base_timestamp_ms: i64) -> Bytes {
     let mut bytes = vec![0; HEADER_BYTES];
     let last_offset_delta = i32::try_from(offsets.saturating_sub(1)).unwrap_or(i32::MAX - 1);
     let header = BatchHeader {
@@ -156,8 +176,8 @@ pub fn gap(offsets: u32) -> Bytes {
         crc: 0,
         attributes: 0,
         last_offset_delta,
-        // -1 means no timestamp, as in Kafka, so lookups by time skip this batch.
-        base_timestamp_ms: -1,
+        base_timestamp_ms,
+        // Lookups by time skip this batch.
         max_timestamp_ms: -1,
         producer_id: -1,
         producer_epoch: -1,

@@ -933,6 +933,58 @@ impl CursorReadOutcome {
         }
     }
 }
+/// Summarizes the entries of one term, as they were appended.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TermDigest {
+    /// The term.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// The index of its first entry, which is its leader's empty one.
+    #[prost(uint64, tag = "2")]
+    pub first_index: u64,
+    /// The index of its last entry so far.
+    #[prost(uint64, tag = "3")]
+    pub last_index: u64,
+    /// The offset of its first record.
+    #[prost(uint64, tag = "4")]
+    pub first_offset: u64,
+    /// The digest of its first two entries; 0 while it has only one.
+    #[prost(fixed64, tag = "5")]
+    pub opening: u64,
+    /// The digest of all its entries.
+    #[prost(fixed64, tag = "6")]
+    pub digest: u64,
+}
+/// The context of a leader's append message. Older nodes ignore it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DigestRequest {
+    /// The leader's latest terms, oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub terms: ::prost::alloc::vec::Vec<TermDigest>,
+    /// The first index that the follower has acknowledged before the leader's log reached it, or 0.
+    #[prost(uint64, tag = "2")]
+    pub foreign_index: u64,
+}
+/// The context of the response to that message, if the follower has found no difference.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DigestResponse {
+    /// The highest index at which the follower has compared its digest.
+    #[prost(uint64, tag = "1")]
+    pub compared_index: u64,
+}
+/// Where a replica's log departs from that of a leader.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Conflict {
+    /// The first entry that may differ.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// The first offset that may differ.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// The leader's node.
+    #[prost(uint64, tag = "3")]
+    pub leader_node_id: u64,
+}
 /// Requests the matching records of one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardFilteredFetchRequest {
@@ -2325,6 +2377,64 @@ pub struct CopyHistory {
     /// The first offset of each of its last leader epochs, by epoch. Empty unless it is in service.
     #[prost(btree_map = "uint64, uint64", tag = "3")]
     pub epoch_starts: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    /// The offset from which the copy differs from a leader's log, if it does.
+    #[prost(uint64, optional, tag = "4")]
+    pub conflict_offset: ::core::option::Option<u64>,
+    /// The offset from which the store has records that the copy lacks, if its uploader found any.
+    #[prost(uint64, optional, tag = "5")]
+    pub store_conflict_offset: ::core::option::Option<u64>,
+    /// Set if the copy is damaged, so that a recovery has to salvage it.
+    #[prost(message, optional, tag = "6")]
+    pub salvage: ::core::option::Option<SalvageSurvey>,
+}
+/// What a salvage of a damaged copy gives up.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SalvageSurvey {
+    /// The offsets whose batches are damaged or missing, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub damaged: ::prost::alloc::vec::Vec<super::super::v1::LostOffsets>,
+    /// The intact batches of transactions whose outcome is unknown, in order.
+    #[prost(message, repeated, tag = "2")]
+    pub withheld: ::prost::alloc::vec::Vec<super::super::v1::LostOffsets>,
+    /// Whether an unknown number of entries is missing at the end.
+    #[prost(bool, tag = "3")]
+    pub lacks_tail: bool,
+    /// When the last entry that is kept was appended, in milliseconds since the Unix epoch, or 0.
+    #[prost(int64, tag = "4")]
+    pub last_append_time_ms: i64,
+    /// The offset up to which the copy's pointer covers the object store.
+    #[prost(uint64, tag = "5")]
+    pub uploaded_to: u64,
+}
+/// Lists or reads the copies that one node has set aside.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InspectSetAsideRequest {
+    /// The request.
+    #[prost(oneof = "inspect_set_aside_request::Request", tags = "1, 2")]
+    pub request: ::core::option::Option<inspect_set_aside_request::Request>,
+}
+/// Nested message and enum types in `InspectSetAsideRequest`.
+pub mod inspect_set_aside_request {
+    /// The request.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Request {
+        /// Lists copies.
+        #[prost(message, tag = "1")]
+        List(super::super::super::v1::ListSetAsideRequest),
+        /// Reads one.
+        #[prost(message, tag = "2")]
+        Read(super::super::super::v1::ReadSetAsideRequest),
+    }
+}
+/// One node's response.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InspectSetAsideResponse {
+    /// For `list`.
+    #[prost(message, repeated, tag = "1")]
+    pub copies: ::prost::alloc::vec::Vec<super::super::v1::SetAsideCopy>,
+    /// For `read`.
+    #[prost(message, optional, tag = "2")]
+    pub read: ::core::option::Option<super::super::v1::ReadSetAsideResponse>,
 }
 /// Restarts a Raft group from one copy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2341,6 +2451,13 @@ pub struct RecoverGroupRequest {
     /// If set, the copy is set aside, and the new replica continues from the object store.
     #[prost(message, optional, tag = "4")]
     pub uploads: ::core::option::Option<UploadsContinuation>,
+    /// Set if the copy is damaged and must be salvaged. Its records below this offset are then read
+    /// from the object store.
+    #[prost(uint64, optional, tag = "5")]
+    pub salvage_from: ::core::option::Option<u64>,
+    /// The group has a majority that agrees with the copy, so it only raises its leader epoch.
+    #[prost(bool, tag = "6")]
+    pub keeps_members: bool,
 }
 /// The start of a log whose records are all in the object store.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5478,6 +5595,10 @@ pub struct ReplicaState {
     /// `applied_index`.
     #[prost(uint64, tag = "24")]
     pub remote_index: u64,
+    /// Set if the log conflicts with its group's, which keeps the replica out of service. Feature
+    /// level 9.
+    #[prost(message, optional, tag = "25")]
+    pub conflict: ::core::option::Option<Conflict>,
 }
 /// Derived state after every entry up to `index`, as a file `checkpoint-INDEX`; with `members` and
 /// `log_start_offset` also the content of a snapshot. It can be rebuilt from an older one and the
@@ -5560,6 +5681,9 @@ pub struct ReplicaCheckpoint {
     /// The entry that last set or cleared `remote`, which may be after `index`: only in snapshots.
     #[prost(uint64, tag = "33")]
     pub remote_index: u64,
+    /// The latest terms up to `index`, oldest first. Feature level 9.
+    #[prost(message, repeated, tag = "34")]
+    pub digests: ::prost::alloc::vec::Vec<TermDigest>,
 }
 /// The compacted part of a partition: immutable segment files, with gaps in indexes and offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]

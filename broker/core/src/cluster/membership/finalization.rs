@@ -10,6 +10,7 @@ use crate::cluster::NodeId;
 use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
 use crate::error::BrokerError;
+use crate::replica::DIGESTS_LEVEL;
 use crate::time::rounded;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -48,9 +49,13 @@ impl Node {
         let level = self.feature_level();
         let remaining_ms = self.inner.rollback_timer.remaining_ms()?;
         (level < self.inner.deps.feature_level).then(|| {
+            let unchecked = match level < DIGESTS_LEVEL {
+                true => "; until then, replicas on older nodes are not compared with their leaders",
+                false => "",
+            };
             format!(
                 "the upgrade can still be rolled back: the cluster stays at feature level {level} \
-                 for about {}, or until 'broker-cli cluster finalize'",
+                 for about {}, or until 'broker-cli cluster finalize'{unchecked}",
                 rounded(remaining_ms)
             )
         })

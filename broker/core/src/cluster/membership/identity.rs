@@ -1,10 +1,21 @@
 //! Determines a starting node's identity from its data directory and configuration.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use highwater_storage::{Disk, Identity, StorageError, StoredHardStates};
+use highwater_wire::internal::Founding;
 
+use super::bootstrap;
+use super::joined::JoinRecord;
+use crate::cluster::METADATA_GROUP;
 use crate::cluster::options::{NodeConfig, NodeDeps, StartError};
+use crate::cluster::saved_message::SavedMessage;
+use crate::replica::stored_owner;
+
+/// The remedy if a node's directory has another node's identity.
+pub(crate) const FOREIGN_IDENTITY_REMEDY: &str =
+    "if only its file `identity` is another's, move identity out of the data directory";
 
 /// An error while loading or storing the node's identity.
 pub(crate) enum IdentityError {
@@ -29,7 +40,11 @@ pub(crate) fn open_identity(
     config: &NodeConfig,
     deps: &NodeDeps,
 ) -> Result<Identity, IdentityError> {
-    let loaded = Identity::load(&*deps.disk, &config.data_dir).map_err(IdentityError::Storage)?;
+    let loaded = match Identity::load(&*deps.disk, &config.data_dir) {
+        Ok(None) => rebuild_identity(&deps.disk, &config.data_dir),
+        loaded => loaded,
+    };
+    let loaded = loaded.map_err(IdentityError::Storage)?;
     check_nothing_is_missing(&*deps.disk, &config.data_dir, loaded.as_ref())
         .map_err(IdentityError::Storage)?;
     let mut identity = loaded.unwrap_or_else(|| Identity {
@@ -53,7 +68,7 @@ pub(crate) fn open_identity(
         && identity.node_id != configured
     {
         return Err(IdentityError::Config(format!(
-            "{configured} is configured, but {} is the data directory of node {}; give each node its own directory, or configure the id that the directory belongs to",
+            "{configured} is configured, but {} is the data directory of node {}; give each node its own directory, or configure the id that the directory belongs to; {FOREIGN_IDENTITY_REMEDY}",
             config.data_dir.display(),
             identity.node_id
         )));
@@ -64,6 +79,24 @@ pub(crate) fn open_identity(
     identity.boot_counter += 1;
     identity.store(&*deps.disk, &config.data_dir).map_err(IdentityError::Storage)?;
     Ok(identity)
+}
+
+/// Returns the identity of a member that has lost the file, from its record of joining or
+/// bootstrapping the cluster. The journal's runs continue its boot counter.
+fn rebuild_identity(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Option<Identity>, StorageError> {
+    let metadata_dir = dir.join("groups").join(METADATA_GROUP.to_string());
+    let Some(node_id) = stored_owner(disk, &metadata_dir)? else { return Ok(None) };
+    let promise =
+        SavedMessage::<Founding>::open(Arc::clone(disk), dir.join("founding"), bootstrap::MAGIC)?;
+    let founded = promise.get().and_then(|founding| {
+        let own = founding.members.into_iter().find(|member| member.node_id == node_id)?;
+        Some((founding.cluster_id, own.incarnation))
+    });
+    let joined = JoinRecord::open(Arc::clone(disk), dir)?.membership_of(node_id);
+    Ok(joined.or(founded).map(|(cluster_id, incarnation)| {
+        tracing::warn!(node_id, cluster_id, "the file `identity` was missing, and is restored");
+        Identity { cluster_id, node_id, incarnation, boot_counter: 0 }
+    }))
 }
 
 /// Rejects a directory that would pass for a new node's, or for a new member's, only because files

@@ -7,8 +7,8 @@ use highwater_storage::{Disk, StorageError};
 use highwater_wire::internal::{JoinClusterResponse, MetadataImage, NodeImage};
 use prost::Message;
 
-use crate::cluster::METADATA_GROUP;
 use crate::cluster::saved_message::SavedMessage;
+use crate::cluster::{METADATA_GROUP, NodeId};
 use crate::replica::{NewReplica, PartitionSettings};
 
 const MAGIC: [u8; 8] = *b"HWJOINED";
@@ -27,6 +27,13 @@ impl JoinRecord {
     pub(crate) fn nodes(&self) -> (Vec<NodeImage>, u64) {
         let joined = self.0.get().unwrap_or_default();
         (joined.nodes, joined.metadata_index)
+    }
+
+    /// Returns the cluster's ID and the incarnation with which `node` has joined it.
+    pub(crate) fn membership_of(&self, node: NodeId) -> Option<(String, String)> {
+        let joined = self.0.get()?;
+        let own = joined.nodes.into_iter().find(|it| it.id == node)?;
+        Some((joined.cluster_id, own.incarnation))
     }
 
     /// Durably replaces the saved response.

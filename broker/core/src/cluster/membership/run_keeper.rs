@@ -126,7 +126,7 @@ impl<'a> RunKeeper<'a> {
         self.node.fail_data_dir_mismatch(&format!(
             "the data directory of node {} is an old copy: the node has since run on another copy. \
              Start only that copy; if it is lost, move this one away and run 'broker-cli cluster \
-             add-node {0}'",
+             add-node {0}'. Do not delete this one: it may have events that the other lacks",
             self.node.id()
         ));
     }

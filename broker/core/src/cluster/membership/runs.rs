@@ -111,6 +111,11 @@ impl RunHistory {
         self.lost_run.load(Ordering::Acquire) != 0
     }
 
+    /// Whether the run `boot_counter` continues, and no peer has contradicted it.
+    pub(crate) fn is_current(&self, boot_counter: u64) -> bool {
+        !self.has_gone_back() && self.report().boot_counter == boot_counter
+    }
+
     /// Whether the directory has gone back at any time, or has forgotten its earliest runs.
     pub(crate) fn may_have_gone_back(&self) -> bool {
         self.has_gone_back() || self.runs.lock().floor > 0
@@ -252,9 +257,15 @@ mod tests {
                         if let Some(known) = peer.report_of(NAME) {
                             own.check(&known);
                             let is_lost = known.progress > 0 && !directory.past.contains(&known);
-                            assert!(own.has_gone_back() || !is_lost, "seed {seed}: missed");
+                            assert!(
+                                own.has_gone_back() || !is_lost,
+                                "A2: missed\nseed {seed} fails"
+                            );
                             let is_blameless = directory.past.contains(&known) || !was_restored;
-                            assert!(!(own.has_gone_back() && is_blameless), "seed {seed}: false");
+                            assert!(
+                                !(own.has_gone_back() && is_blameless),
+                                "A2: false alarm\nseed {seed} fails"
+                            );
                         }
                         if !own.has_gone_back() {
                             peer.record(&own.report());

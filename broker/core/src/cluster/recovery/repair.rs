@@ -36,6 +36,7 @@ const FULL_DISK_BACKOFFS_MAX: u32 = 30;
 const REOPEN_BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// Maximum payload of one `FetchEntries` response. A larger entry is sent alone.
 const FETCH_BYTES: u64 = 2 << 20;
+const SALVAGE_REMEDY: &str = "'broker-cli cluster recover --all' keeps what is intact";
 
 impl Node {
     /// Repairs corrupt replicas, a few at a time, until the node stops.
@@ -122,7 +123,7 @@ impl Node {
     /// Retries a repair until the replica is repaired or replaced. Returns `group`.
     async fn repair_until_done(&self, group: GroupId, slots: &Semaphore) -> GroupId {
         loop {
-            self.inner.replicas.begin_repair(group);
+            self.inner.replicas.lock_for_repair(group).await;
             let outcome = match self.is_replaced(group) {
                 true if group == METADATA_GROUP => self.install_new_metadata_replica().await,
                 true => Ok(()),
@@ -146,12 +147,22 @@ impl Node {
     async fn wait_until_replaced(&self, group: GroupId, why: &str) {
         while self.inner.replicas.is_out_of_service(group) {
             let replaced = match group {
-                METADATA_GROUP => self.replace_local_metadata_replica().await,
+                METADATA_GROUP => {
+                    // A recovery may be replacing the directory.
+                    self.inner.replicas.lock_for_repair(group).await;
+                    let replaced = match self.inner.replicas.is_out_of_service(group) {
+                        true => self.replace_local_metadata_replica().await,
+                        false => Ok(()),
+                    };
+                    self.inner.replicas.end_repair(group);
+                    replaced
+                }
                 _ => self.replace_local_replica(group).await,
             };
             let next = match replaced {
                 Ok(()) => "a new replica will replace it".to_owned(),
-                Err(blocker) => blocker,
+                Err(blocker) if self.has_confirmed_leader(group).await => blocker,
+                Err(_) => format!("unless the other replicas elect a leader, {SALVAGE_REMEDY}"),
             };
             self.inner.replicas.set_repair_status(group, format!("not possible: {why}; {next}"));
             tokio::time::sleep(RETRY_BACKOFF).await;
@@ -192,7 +203,7 @@ impl Node {
         if !self.inner.replicas.is_out_of_service(group) {
             return Ok(());
         }
-        self.inner.replicas.set_repair_status(group, "scanning for damage".into());
+        self.inner.replicas.start_repair_status(group, "scanning for damage");
         let engine = self.engine().clone();
         let started = self.run_blocking(move || engine.begin_repair(group)).await;
         let mut repair = started.map_err(|error| plan::classify_scan_failure(&error))?;
@@ -205,8 +216,19 @@ impl Node {
             let filled;
             (repair, filled) = self.fill_gap(group, repair).await;
             match filled {
-                Ok(count) => entries += count,
-                Err(RepairError::Transient(why)) => self.back_off(group, &why).await,
+                Ok(count) => {
+                    entries += count;
+                    let status = "fetching entries from other replicas".to_owned();
+                    self.inner.replicas.set_repair_status(group, status);
+                }
+                Err(RepairError::Transient(why)) => {
+                    let why = format!("{why}; unless another replica returns, {SALVAGE_REMEDY}");
+                    if group == METADATA_GROUP {
+                        // Nothing else would unlock the directory for a recovery.
+                        return Err(RepairError::Transient(why));
+                    }
+                    self.back_off(group, &why).await;
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -242,10 +264,7 @@ impl Node {
             // Read the gap again: after rejected entries it may start at an earlier index.
             let Some(gap) = repair.gap() else { break };
             let (first, last) = (gap.first_index, gap.end_index - 1);
-            self.inner.replicas.set_repair_status(
-                group,
-                format!("fetching entries {first} to {last} from node {node}"),
-            );
+            tracing::debug!(group, first, last, node, "fetching entries for a repair");
             let request = FetchEntriesRequest {
                 group_id: group,
                 first_index: gap.first_index,

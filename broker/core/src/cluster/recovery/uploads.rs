@@ -5,13 +5,14 @@
 pub(in crate::cluster) mod plan;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_remote::format::{partition_directory, topic_directory};
-use highwater_remote::inventory::{self, StoredPartition};
-use highwater_remote::{Store, StoreError};
+use highwater_remote::format::{Kind, ListedObject, Object, partition_directory, topic_directory};
+use highwater_remote::inventory::{self, History, StoredPartition};
+use highwater_remote::{ErrorKind, Store, StoreError};
 use highwater_wire::v1::{self, UploadsChoice};
 
 use self::plan::{RecoveryPlan, SurvivingCopy};
@@ -23,6 +24,8 @@ use crate::internal_topics::is_internal;
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The limit for a series of requests. A partition's listing can have a hundred pages.
 const READ_TIMEOUT: Duration = Duration::from_secs(40);
+/// The time for verifying objects. A partition may have terabytes of them.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(15);
 const CONCURRENT_TOPICS_MAX: usize = 16;
 
 /// What is known about a partition's uploads.
@@ -43,6 +46,56 @@ impl Uploads {
         match self {
             Self::Found(_, stored) => stored.highest_epoch,
             Self::None | Self::Unknown { .. } => 0,
+        }
+    }
+
+    /// Verifies the checksums of the objects that have any of `offsets`, and treats a corrupt one as
+    /// missing. Returns the offsets for which there was no time.
+    pub(super) async fn verify(&mut self, offsets: Range<u64>) -> Option<Range<u64>> {
+        let Self::Found(store, stored) = self else { return None };
+        let history = stored.histories.first_mut()?;
+        let objects = history.manifest.objects_from(offsets.start.max(history.offsets().start));
+        let objects = objects.iter().take_while(|object| object.base_offset < offsets.end);
+        let objects: Vec<ListedObject> =
+            objects.filter(|it| !history.missing.contains(it)).copied().collect();
+        let mut unverified = objects.as_slice();
+        let verify = async {
+            while let [object, rest @ ..] = unverified {
+                let is_intact =
+                    match store.get(&object.name.key(&stored.directory, Kind::Object)).await {
+                        Ok(bytes) => Object::decode(object, &bytes).is_ok(),
+                        Err(error)
+                            if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Corrupt) =>
+                        {
+                            false
+                        }
+                        Err(_) => return,
+                    };
+                history.missing.extend((!is_intact).then_some(*object));
+                unverified = rest;
+            }
+        };
+        _ = tokio::time::timeout(VERIFY_TIMEOUT, verify).await;
+        history.missing.sort_unstable_by_key(|object| object.base_offset);
+        Some(unverified.first()?.base_offset..unverified.last()?.end_offset)
+    }
+
+    /// Returns the end of the newest history.
+    pub(super) fn end_offset(&self) -> u64 {
+        self.newest().map_or(0, |history| history.offsets().end)
+    }
+
+    /// Returns the offset up to which the store has every record from `from` on.
+    pub(super) fn intact_to(&self, from: u64) -> u64 {
+        let Some(history) = self.newest().filter(|it| it.offsets().start <= from) else { return 0 };
+        let missing = history.missing.iter().find(|object| object.end_offset > from);
+        missing.map_or(history.offsets().end, |object| object.base_offset)
+    }
+
+    fn newest(&self) -> Option<&History> {
+        match self {
+            Self::Found(_, stored) => stored.histories.first(),
+            Self::None | Self::Unknown { .. } => None,
         }
     }
 
@@ -185,5 +238,9 @@ pub(super) fn describe_plan(node: NodeId, plan: &RecoveryPlan) -> v1::RecoveryPl
     described.continues_uploads = plan.continuation.is_some();
     described.warnings.clone_from(&plan.warnings);
     described.obstacle = plan.obstacle.clone().unwrap_or_default();
+    if let Some(salvage) = plan.salvage.clone() {
+        described.is_salvage = true;
+        (described.lost, described.withheld) = (salvage.lost, salvage.withheld);
+    }
     described
 }

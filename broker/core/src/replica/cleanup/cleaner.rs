@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_storage::StoredEntry;
-use highwater_wire::batch::{BatchView, CompactRecord, Compacted};
+use highwater_wire::batch::{BatchView, CompactRecord, Compacted, is_loss};
 
 use super::compactor::PassError;
 use super::key_map::KeyMap;
@@ -75,7 +75,8 @@ impl Cleaner<'_> {
         mut entry: StoredEntry,
         dropped: &mut u64,
     ) -> Result<Option<StoredEntry>, PassError> {
-        if entry.base_offset >= self.cleaned_to {
+        // Readers must be able to tell a loss from the gaps that compaction leaves.
+        if entry.base_offset >= self.cleaned_to || is_loss(&entry.payload) {
             return Ok(Some(entry));
         }
         let failed = |source| PassError::Batch { base_offset: entry.base_offset, source };

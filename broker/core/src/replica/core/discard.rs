@@ -19,6 +19,7 @@ use highwater_storage::{
 use highwater_wire::internal::{ReplicaCheckpoint, ReplicaState};
 
 use super::remote::copy_start_to_checkpoint;
+use super::state::checkpoint_at_level;
 use super::{Core, Effects, Quarantine, rebuild};
 use crate::replica::cleanup::deletion;
 use crate::replica::files::checkpoint::ReplicaFiles;
@@ -34,6 +35,7 @@ pub struct DiscardRequest {
     applied: u64,
     /// `None` if no segment can be dropped yet and only the `replica` file needs updating.
     start: Option<NewStart>,
+    feature_level: u32,
 }
 
 /// The result of storing a [`DiscardRequest`]: its segments can now be dropped.
@@ -128,6 +130,7 @@ impl DiscardRequest {
         }
         let rebuilt = rebuild::state_after(before, files, log)?;
         let checkpoint = rebuilt.state.checkpoint(log, before, (*applied).min(before));
+        let checkpoint = checkpoint_at_level(checkpoint, self.feature_level);
         files.write_checkpoint_unsynced(log, &checkpoint)?;
         Ok(Some(checkpoint))
     }
@@ -206,6 +209,7 @@ impl Core {
             state: self.state.clone(),
             applied,
             start,
+            feature_level: self.feature_level,
         };
         if first_index.is_some_and(|first_index| first_index > applied) {
             // The log would start with a segment that a new leader may still truncate, or replace

@@ -16,7 +16,8 @@ impl Core {
         let Some(request) = self.wants_appended.take() else { return Ok(()) };
         let raft = &self.raw.raft;
         let has_entry = self.log.reader().term(request.index) == Some(request.entry_term);
-        if raft.term == request.leader_term && raft.leader_id != 0 && has_entry {
+        let is_following = raft.leader_id != 0 && !self.agreement.ignores(raft.leader_id);
+        if raft.term == request.leader_term && is_following && has_entry {
             self.log.flush()?;
             effects.appended.push(AppendedAck {
                 group_id: self.group,

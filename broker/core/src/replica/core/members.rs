@@ -194,12 +194,16 @@ impl Core {
         let last_index = self.log.last_index();
         let followers = self.raw.raft.prs().iter().filter(|(id, _)| **id != self.replica);
         let mut followers: Vec<_> = followers
-            .map(|(id, progress)| Follower {
-                replica: *id,
-                lag_entries: last_index.saturating_sub(progress.matched),
-                in_sync: progress.matched >= self.commit_samples[0],
-                caught_up: self.commit_samples[0] > 0 && progress.matched >= self.commit_samples[0],
-                is_active: progress.recent_active,
+            .map(|(id, progress)| {
+                let sample = self.commit_samples[0];
+                let caught_up = sample > 0 && progress.matched >= sample && self.has_compared(*id);
+                Follower {
+                    replica: *id,
+                    lag_entries: last_index.saturating_sub(progress.matched),
+                    in_sync: sample == 0 || caught_up,
+                    caught_up,
+                    is_active: progress.recent_active,
+                }
             })
             .collect();
         followers.sort_unstable_by_key(|follower| follower.replica);

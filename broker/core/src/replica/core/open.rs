@@ -4,7 +4,7 @@
 //! after a crash. It never repairs: untrustworthy data is an error and is left untouched.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,11 +19,11 @@ use raft::{RawNode, StateRole};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
+use super::agreement::{Agreement, quarantine_for};
 use super::members::{copy_members_from_checkpoint, copy_members_to_checkpoint};
 use super::quiesce::Quiescence;
 use super::reads::Reads;
 use super::remote::{copy_start_from_checkpoint, copy_start_to_checkpoint, offsets_before_log};
-use super::state::PartitionState;
 use super::transactions::EndingTransactions;
 use super::{
     COMMITTED_BYTES_MAX, Core, MESSAGE_BYTES_MAX, MESSAGES_IN_FLIGHT_MAX, StateMachine, Waiters,
@@ -34,13 +34,14 @@ use crate::replica::convert;
 use crate::replica::files::checkpoint::ReplicaFiles;
 use crate::replica::raft_log::{LogTail, RaftLog};
 use crate::replica::state::aborted_index::AbortedIndex;
+use crate::replica::state::digests::DIGESTS_LEVEL;
 use crate::replica::state::remote_pointer::RemotePointer;
 
 /// A new group starts with its log truncated at this nonzero index, so that a replica that joins
 /// later always receives the membership in a snapshot.
 pub(super) const INITIAL_INDEX: u64 = 5;
 /// Lowest term of the truncated entry.
-const INITIAL_TERM: u64 = 5;
+pub(super) const INITIAL_TERM: u64 = 5;
 /// Ticks for which a new group's preferred leader campaigns early.
 const EARLY_CAMPAIGN_TICKS: u32 = 20;
 
@@ -62,6 +63,22 @@ pub struct CoreConfig {
     /// Present for the metadata group only.
     pub machine: Option<Box<dyn StateMachine>>,
     pub(crate) logger: slog::Logger,
+}
+
+impl CoreConfig {
+    /// Creates a log in `dir`, and returns it with the files that belong to it.
+    pub(super) fn create_log(
+        &self,
+        dir: &Path,
+        start: LogStart,
+        names_log: bool,
+    ) -> Result<(Log, ReplicaFiles), StorageError> {
+        let log =
+            Log::create_salted(Arc::clone(&self.disk), dir, start, self.log.clone(), self.seed)?;
+        let files =
+            ReplicaFiles::new(Arc::clone(&self.disk), dir).of_log(Some(log.identity()), names_log);
+        Ok((log, files))
+    }
 }
 
 /// The parameters for creating a replica.
@@ -114,7 +131,7 @@ impl Core {
     /// incomplete and can be cleared.
     pub fn create(config: CoreConfig, new: NewCore) -> Result<Self, OpenError> {
         let preferred = new.preferred;
-        Self::write_files(&config, new, 0)?;
+        Self::write_files(&config, new, 0, DIGESTS_LEVEL)?;
         Self::open_new(config, preferred)
     }
 
@@ -124,6 +141,7 @@ impl Core {
         config: &CoreConfig,
         new: NewCore,
         term_floor: u64,
+        feature_level: u32,
     ) -> Result<(), OpenError> {
         let disk = Arc::clone(&config.disk);
         let io = |operation: &'static str| {
@@ -150,8 +168,7 @@ impl Core {
             if joined { (0, 0) } else { (INITIAL_INDEX, INITIAL_TERM.max(term_floor)) };
         let start =
             LogStart { first_index: initial_index + 1, prev_term: initial_term, next_offset: 0 };
-        drop(Log::create(Arc::clone(&disk), &config.dir, start, config.log.clone())?);
-        let files = ReplicaFiles::new(disk, &config.dir);
+        let (_, files) = config.create_log(&config.dir, start, feature_level >= DIGESTS_LEVEL)?;
         files.store_checkpoint(&ReplicaCheckpoint {
             index: initial_index,
             term: initial_term,
@@ -174,6 +191,7 @@ impl Core {
             joined,
             remote: None,
             remote_index: 0,
+            conflict: None,
         })?;
         Ok(())
     }
@@ -208,6 +226,7 @@ impl Core {
             None => Log::open(disk, &config.dir, config.log, floor)?,
         };
         tracing::debug!(group = state.group_id, ?report, "log recovered");
+        let files = files.of_opened_log(&log)?;
         log.set_write_behind(config.machine.is_none());
         let mut compacted = Compacted::load(Arc::clone(&config.disk), &config.dir, open_sealed)?;
         check_retained(&files, &state, &compacted, log.start())?;
@@ -221,7 +240,7 @@ impl Core {
         let mut commit = floor.committed.max(log.first_index() - 1);
         let (derived, applied) = if let Some(machine) = &mut config.machine {
             machine.restore(start.index, &start.state_machine).map_err(OpenError::Snapshot)?;
-            (PartitionState::for_state_machine(&start, &log), start.index)
+            (rebuild::state_from(&start, log.last_index(), &files, &log.reader())?, start.index)
         } else {
             let rebuilt = rebuild::state_after(log.last_index(), &files, &log.reader())?;
             // From this index, raft replays only entries that the `replica` file may not reflect.
@@ -266,6 +285,7 @@ impl Core {
         let raw = RawNode::new(&raft_config, raft_log, &logger)?;
         let election_ticks = config.election_ticks as usize;
         let pointer = Mutex::new(state.remote.map(RemotePointer::from_proto));
+        let quarantined = state.conflict.map(|it| quarantine_for(&it, config.machine.is_some()));
         let mut core = Self {
             group: state.group_id,
             replica: state.replica_id,
@@ -305,9 +325,10 @@ impl Core {
             lost_commit: 0,
             incomplete_snapshot_term: 0,
             discarding: None,
-            quarantined: None,
+            quarantined,
             unknown_senders: BTreeMap::new(),
             members_changed: true,
+            agreement: Agreement::default(),
             quiescence: Quiescence::new(config.sleep_after_ticks),
             reads: Reads::default(),
             feature_level: 1,

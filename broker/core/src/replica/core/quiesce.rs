@@ -175,8 +175,8 @@ impl Core {
         (sleep_after_ticks + self.group % sleep_after_ticks) << self.quiescence.failures
     }
 
-    /// Returns whether this leader may sleep: nothing is in flight, every reachable member has the
-    /// whole log, and those members form a majority, counting the leader.
+    /// Returns whether this leader may sleep: nothing is in flight, every reachable member has
+    /// compared the whole log, and those members form a majority, counting the leader.
     fn may_sleep(&self, live: &BTreeSet<u64>) -> bool {
         let raft = &self.raw.raft;
         let last_index = self.log.last_index();
@@ -191,7 +191,8 @@ impl Core {
             return false;
         }
         let is_caught_up = |id: u64| {
-            id == self.replica || raft.prs().get(id).is_some_and(|p| p.matched == last_index)
+            let has_log = raft.prs().get(id).is_some_and(|p| p.matched == last_index);
+            id == self.replica || (has_log && self.has_compared_to(id, last_index))
         };
         let is_live = |id: u64| self.is_reachable(id, live);
         let live_voters =
@@ -325,6 +326,7 @@ impl Core {
 
     /// Handles a node that has been unreachable for an election timeout.
     pub(crate) fn node_unresponsive(&mut self, node: u64, effects: &mut Effects) {
+        self.forget_comparisons_with(node);
         match self.quiescence.state {
             SleepState::SleepingFollower if self.leader_node() == Some(node) => {
                 self.leader_lost(node, effects)

@@ -15,7 +15,7 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{Ready, SnapshotStatus};
 
 use super::remote::copy_start_from_checkpoint;
-use super::state::PartitionState;
+use super::state::{PartitionState, checkpoint_at_level};
 use super::transactions::EndingTransactions;
 use super::{
     ClaimedFence, Core, CoreResponse, Effects, OutboundMessage, PersistRequest, Quarantine,
@@ -123,6 +123,7 @@ impl Core {
         if !entries.is_empty() {
             self.append(&entries, effects)?;
         }
+        self.compare_appended();
         self.report_appended(effects)?;
 
         let wants_appended = self.waiters.has_quorum_waiters();
@@ -220,7 +221,11 @@ impl Core {
         wants_appended: bool,
         effects: &mut Effects,
     ) {
-        for message in messages {
+        for mut message in messages {
+            if self.agreement.ignores(message.to) {
+                continue;
+            }
+            self.add_comparison(&mut message);
             debug_assert!(!self.has_unsynced_vote(&message), "{message:?} is sent before its sync");
             if message.get_msg_type() == MessageType::MsgTimeoutNow {
                 // Raft waits only until the target has the entries, which is not yet a majority.
@@ -261,13 +266,8 @@ impl Core {
                 }
             };
             let base_offset = self.log.next_offset();
-            if let Some(envelope) = parsed.envelope
-                && envelope.base_offset != base_offset
-            {
-                self.quarantine(format!(
-                    "entry {} has base offset {} on the leader and {base_offset} here",
-                    entry.index, envelope.base_offset
-                ));
+            if parsed.envelope.is_some_and(|envelope| envelope.base_offset != base_offset) {
+                self.found_offset_conflict(entry.index);
                 return Ok(());
             }
             if self.log.will_roll(entry.data.len())
@@ -406,10 +406,11 @@ impl Core {
 
     /// Rebuilds the derived state as of the last entry.
     fn rebuild_derived(&mut self) -> Result<(), StorageError> {
+        let (last, files, log) = (self.log.last_index(), &self.files, &self.log.reader());
         self.derived = if self.machine.is_some() {
-            PartitionState::for_state_machine(&self.raw.store().snapshot, &self.log)
+            rebuild::state_from(&self.raw.store().snapshot, last, files, log)?
         } else {
-            rebuild::state_after(self.log.last_index(), &self.files, &self.log.reader())?.state
+            rebuild::state_after(last, files, log)?.state
         };
         Ok(())
     }
@@ -425,7 +426,8 @@ impl Core {
             true => self.stored_applied,
             false => self.raw.raft.raft_log.applied.min(index),
         };
-        Some(self.derived.checkpoint(&self.log.reader(), index, applied))
+        let checkpoint = self.derived.checkpoint(&self.log.reader(), index, applied);
+        Some(checkpoint_at_level(checkpoint, self.feature_level))
     }
 
     /// Advances the high watermark to raft's commit index. It does not wait for the entries to be
@@ -557,18 +559,17 @@ impl Core {
         index: u64,
         term: u64,
     ) -> Result<(), StorageError> {
-        // Use this entry's append time, because later entries may still be truncated.
-        let entry = self.log.reader().entries(index, index + 1, u64::MAX)?;
-        let append_time_ms =
-            entry.last().map_or(self.derived.append_time_ms, |e| e.meta.append_time_ms);
+        // Use the state after this entry, because later entries may still be truncated.
+        let previous = &self.raw.store().snapshot;
+        let derived = rebuild::state_from(previous, index, &self.files, &self.log.reader())?;
         let checkpoint = self.with_members(ReplicaCheckpoint {
             index,
             term,
             applied_index: index,
             state_machine: snapshot,
-            append_time_ms,
-            ..ReplicaCheckpoint::default()
+            ..derived.to_partial_checkpoint()
         });
+        let checkpoint = checkpoint_at_level(checkpoint, self.feature_level);
         self.files.store_checkpoint(&checkpoint)?;
         self.raw.mut_store().snapshot = checkpoint;
         if self.log.last_index() >= self.log.first_index() {

@@ -31,12 +31,20 @@ pub(super) fn state_after(
     // A checkpoint from a truncated suffix has a different term at its index.
     let matches_log = |found: &ReplicaCheckpoint| reader.term(found.index) == Some(found.term);
     let checkpoint = files.newest_checkpoint(before..=last, before, matches_log)?;
-    let mut rebuilt = RebuiltState {
-        state: PartitionState::restore(&checkpoint),
-        applied_index: checkpoint.applied_index,
-    };
-    replay(&mut rebuilt.state, checkpoint.index + 1..last + 1, files, reader, |_, _| {})?;
-    Ok(rebuilt)
+    let state = state_from(&checkpoint, last, files, reader)?;
+    Ok(RebuiltState { state, applied_index: checkpoint.applied_index })
+}
+
+/// Returns the derived state after entry `last`, from a checkpoint of this log.
+pub(super) fn state_from(
+    checkpoint: &ReplicaCheckpoint,
+    last: u64,
+    files: &ReplicaFiles,
+    reader: &LogReader,
+) -> Result<PartitionState, StorageError> {
+    let mut state = PartitionState::restore(checkpoint);
+    replay(&mut state, checkpoint.index + 1..last + 1, files, reader, |_, _| {})?;
+    Ok(state)
 }
 
 /// Returns the transactions that are ended by the entries after `committed`.

@@ -61,11 +61,9 @@ impl Core {
 
         // Indexes continue, because the inherited state refers to them.
         let (index, term) = (log.last_index() + 1, uploads.last_epoch);
-        let disk = Arc::clone(&config.disk);
-        disk.create_dir_all(to).map_err(io("create", to))?;
+        config.disk.create_dir_all(to).map_err(io("create", to))?;
         let start = LogStart { first_index: index + 1, prev_term: term, next_offset: end_offset };
-        drop(Log::create(Arc::clone(&disk), to, start, config.log.clone())?);
-        let files = ReplicaFiles::new(disk, to);
+        let (_, files) = config.create_log(to, start, files.names_log())?;
         files.store_checkpoint(&ReplicaCheckpoint {
             index,
             term,
@@ -88,6 +86,7 @@ fn open_copy(
     let files = ReplicaFiles::new(Arc::clone(&config.disk), &config.dir);
     let mut state = files.require_state()?;
     let (log, _) = Log::open(Arc::clone(&config.disk), &config.dir, config.log.clone(), floor)?;
+    let files = files.of_opened_log(&log)?;
     // The log may have lost entries that the `replica` file reflects.
     state.applied_index = state.applied_index.min(log.last_index());
     state.log_start_offset = state.log_start_offset.min(log.next_offset());
@@ -114,6 +113,7 @@ fn state_after_uploads(
             forgotten_end_offset: pointer.end_offset,
             ..TransactionsImage::default()
         }),
+        digests: Default::default(),
         append_time_ms: copied.append_time_ms.max(pointer.newest_time_ms),
         ..copied
     };
@@ -142,4 +142,5 @@ fn set_sole_member(state: &mut ReplicaState, last_index: u64, replica: u64, node
     state.members_index = last_index;
     state.highest_replica_id = state.highest_replica_id.max(replica);
     state.joined = true;
+    state.conflict = None;
 }

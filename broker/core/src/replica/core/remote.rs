@@ -82,7 +82,10 @@ impl Core {
     }
 }
 
-fn local_start_offset(log_start_offset: u64, pointer: Option<RemotePointerImage>) -> u64 {
+pub(super) fn local_start_offset(
+    log_start_offset: u64,
+    pointer: Option<RemotePointerImage>,
+) -> u64 {
     pointer.map_or(0, |pointer| pointer.local_start_offset).max(log_start_offset)
 }
 

@@ -3,12 +3,13 @@
 //! Any new log-derived state belongs here, so that appends, recovery, truncation, checkpoints and
 //! snapshots all maintain it.
 
-use highwater_storage::{EntryMeta, Log, LogReader};
+use highwater_storage::{EntryMeta, LogReader};
 use highwater_wire::batch::BatchHeader;
 use highwater_wire::conditions::NAME_BYTES_MAX;
 use highwater_wire::internal::ReplicaCheckpoint;
 
 use crate::replica::envelope::{EntryKind, MalformedEntry};
+use crate::replica::state::digests::{DIGESTS_LEVEL, Digests, payload_checksum};
 use crate::replica::state::fences::{FENCES_MAX, Fences, decode_claim};
 use crate::replica::state::keyed_batches::{ENCODED_KEY_BYTES, KEYS_MAX, KeyedBatches, is_keyed};
 use crate::replica::state::marker::OpenTransaction;
@@ -69,18 +70,21 @@ pub(crate) struct PartitionState {
     pub(super) mirror: Option<MirrorStatus>,
     /// The highest append time in the log. Append times never decrease.
     pub(super) append_time_ms: i64,
+    pub(super) digests: Digests,
+}
+
+/// Removes from a checkpoint what the cluster's feature level does not allow to be stored.
+pub(super) fn checkpoint_at_level(
+    mut checkpoint: ReplicaCheckpoint,
+    level: u32,
+) -> ReplicaCheckpoint {
+    if level < DIGESTS_LEVEL {
+        checkpoint.digests.clear();
+    }
+    checkpoint
 }
 
 impl PartitionState {
-    /// Returns the state of a state machine's log, which is only the append time. The state machine
-    /// tracks the senders of commands itself.
-    pub(super) fn for_state_machine(start: &ReplicaCheckpoint, log: &Log) -> Self {
-        let segments = log.segments();
-        let times = segments.iter().map(|segment| segment.last_append_time_ms);
-        let append_time_ms = times.max().unwrap_or(0).max(start.append_time_ms);
-        Self { append_time_ms, ..Self::default() }
-    }
-
     /// Updates the state for a newly appended entry. It never decompresses a batch, because a
     /// truncation replays up to a segment of entries.
     pub(super) fn apply(
@@ -92,10 +96,15 @@ impl PartitionState {
         let malformed = |why: String| MalformedEntry { index: meta.index, why };
         self.append_time_ms = self.append_time_ms.max(meta.append_time_ms);
         let at = EntryPosition::new(meta, base_offset);
-        match EntryKind::from_number(meta.kind) {
+        let kind = EntryKind::from_number(meta.kind);
+        if kind != Some(EntryKind::Batch) {
+            self.digests.record(meta, base_offset, payload_checksum(meta, payload));
+        }
+        match kind {
             Some(EntryKind::Batch) => {
                 let header = BatchHeader::read(payload)
                     .map_err(|error| malformed(format!("the batch cannot be decoded: {error}")))?;
+                self.digests.record(meta, base_offset, header.crc);
                 if is_keyed(&header) {
                     self.keyed_batches.record(&header, at);
                     return Ok(None);
@@ -135,6 +144,7 @@ impl PartitionState {
     /// Panics unless this can be the state of a log that ends at `last_index`, with nothing staged.
     #[cfg(any(test, feature = "test-util"))]
     pub(super) fn check_invariants(&self, last_index: u64) {
+        self.digests.check_invariants(last_index);
         self.producers.check_invariants(last_index);
         self.transactions.check_invariants(last_index);
         self.fences.check_invariants(last_index);
@@ -170,6 +180,7 @@ impl PartitionState {
             keyed_batches: self.keyed_batches.encode(),
             keyed_fingerprints: self.keyed_batches.fingerprints(),
             append_time_ms: self.append_time_ms,
+            digests: self.digests.terms().to_vec(),
             ..ReplicaCheckpoint::default()
         }
     }
@@ -194,6 +205,7 @@ impl PartitionState {
             ),
             mirror: checkpoint.mirror.map(MirrorStatus::from_proto),
             append_time_ms: checkpoint.append_time_ms,
+            digests: Digests::restore(&checkpoint.digests, checkpoint.term),
         }
     }
 }

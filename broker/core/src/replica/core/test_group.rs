@@ -46,6 +46,10 @@ pub(super) struct Group {
     pub(super) compacted_transfers: u64,
     /// Restarted replicas have a journal of appends, as on a real node.
     pub(super) restarts_with_journal: bool,
+    /// Whether a replica may be quarantined.
+    pub(super) may_quarantine: bool,
+    /// The feature level that restarted replicas learn, if any.
+    feature_level: Option<u32>,
     /// Restarts so far.
     boots: u64,
     sleep_after_ticks: u32,
@@ -75,6 +79,8 @@ impl Group {
             sent: Vec::new(),
             compacted_transfers: 0,
             restarts_with_journal: false,
+            may_quarantine: false,
+            feature_level: None,
             boots: 0,
             sleep_after_ticks,
         };
@@ -110,7 +116,13 @@ impl Group {
         self.start(replica, disk, core);
     }
 
-    fn start(&mut self, replica: u64, disk: SimDisk, core: Core) {
+    pub(super) fn set_feature_level(&mut self, level: u32) {
+        self.feature_level = Some(level);
+        self.members.values_mut().for_each(|member| member.core.set_feature_level(level));
+    }
+
+    fn start(&mut self, replica: u64, disk: SimDisk, mut core: Core) {
+        self.feature_level.inspect(|level| core.set_feature_level(*level));
         let (journal, _) =
             HardStateJournal::open(Arc::new(disk.clone()), Path::new("/data")).unwrap();
         self.members.insert(replica, Member { core, disk, journal });
@@ -133,6 +145,15 @@ impl Group {
         }
         let core = Core::open(config, saved.get(&key).copied()).unwrap().unwrap();
         self.start(replica, disk, core);
+    }
+
+    /// Restarts a replica on a copy of an earlier disk. The others notice only the restart.
+    pub(super) fn restore(&mut self, replica: u64, snapshot: &SimDisk) {
+        self.members.get_mut(&replica).unwrap().disk = snapshot.fork(self.boots);
+        self.crash(replica);
+        for other in self.members.keys().copied().filter(|it| *it != replica).collect::<Vec<_>>() {
+            self.call(other, |core, effects| core.node_unresponsive(replica, effects));
+        }
     }
 
     /// Loses all replicas but `survivor`, which becomes the sole member with the ID `replica`.
@@ -224,7 +245,7 @@ impl Group {
         for checkpoint in effects.checkpoints {
             core.files().store_checkpoint(&checkpoint).unwrap();
         }
-        assert_eq!(core.quarantined(), None, "replica {replica}");
+        assert_eq!(core.quarantined().filter(|_| !self.may_quarantine), None, "replica {replica}");
         self.responses.extend(effects.responses);
         let mut packets = VecDeque::new();
         for outbound in effects.messages {

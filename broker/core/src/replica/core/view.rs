@@ -72,7 +72,8 @@ impl Core {
         let log_end_offset = self.log.next_offset();
         ReplicaView {
             is_leader,
-            is_in_service: self.quarantined.is_none(),
+            is_in_service: is_leader
+                || (self.quarantined.is_none() && !self.agreement.is_in_dispute()),
             is_established_leader: is_leader && self.raw.raft.commit_to_current_term(),
             is_changing_members: is_leader && self.is_changing_members(),
             leader: self.raw.raft.leader_id,

@@ -4,15 +4,19 @@
 //! A checkpoint is never ahead of the log: it is written only after its entry is durable. The
 //! checkpoint itself must be durable before the log start moves past that entry. A checkpoint whose
 //! entry was truncated is recognized by its term and ignored.
+//!
+//! From feature level 9 on, each file names the log that it belongs to. So neither a file nor a
+//! segment from another machine can pass for this replica's.
 
 use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use highwater_storage::{
-    Disk, DiskFile, LatestVersion, LogReader, StagedFile, StagedVersion, StorageError,
+    Disk, DiskFile, LatestVersion, Log, LogReader, StagedFile, StagedVersion, StorageError,
     read_small_file, write_small_file,
 };
 use highwater_wire::internal::{AbortedIndexFile, ReplicaCheckpoint, ReplicaState};
@@ -27,6 +31,13 @@ pub(super) const STATE_FILE: &str = "replica";
 const CHECKPOINT_PREFIX: &str = "checkpoint-";
 const ABORTED_PREFIX: &str = "aborted-";
 
+/// A field that follows the message of every file. Older releases skip it.
+#[derive(Message)]
+struct Owner {
+    #[prost(fixed64, optional, tag = "1000")]
+    log_identity: Option<u64>,
+}
+
 /// The small files of one replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaFiles {
@@ -36,11 +47,54 @@ pub struct ReplicaFiles {
     stored: Arc<LatestVersion>,
     /// Serializes the writing of checkpoints that may already exist.
     write_lock: Arc<Mutex<()>>,
+    /// Once this is known, a file that names another log is corrupt.
+    log_identity: Option<u64>,
+    /// Whether the files that any clone writes name the log.
+    names_log: Arc<AtomicBool>,
 }
 
 impl ReplicaFiles {
     pub fn new(disk: Arc<dyn Disk>, dir: &Path) -> Self {
-        Self { disk, dir: dir.to_owned(), stored: Arc::default(), write_lock: Arc::default() }
+        let (stored, write_lock, names_log) = Default::default();
+        Self { disk, dir: dir.to_owned(), stored, write_lock, log_identity: None, names_log }
+    }
+
+    /// Makes these the files of the log with this identity.
+    pub(crate) fn of_log(self, log_identity: Option<u64>, names_log: bool) -> Self {
+        Self { log_identity, names_log: Arc::new(names_log.into()), ..self }
+    }
+
+    /// Like [`Self::of_log`], for a replica that exists. Fails if it had another log.
+    pub(crate) fn of_opened_log(self, log: &Log) -> Result<Self, StorageError> {
+        let named = self.load::<Owner>(STATE_FILE, STATE_MAGIC)?.and_then(|it| it.log_identity);
+        if named.is_some_and(|named| named != log.identity()) {
+            let detail = "its segments and its `replica` file belong to different logs".to_owned();
+            return Err(StorageError::Corrupt { path: self.dir, index: 0, detail });
+        }
+        Ok(self.of_log(Some(log.identity()), named.is_some()))
+    }
+
+    pub(crate) fn names_log(&self) -> bool {
+        self.names_log.load(Ordering::Relaxed)
+    }
+
+    /// Makes the files that are written from now on name the log.
+    pub(crate) fn start_naming_log(&self) {
+        self.names_log.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the log identity that the `replica` file and each checkpoint names, if it is intact.
+    pub(crate) fn named_logs(&self) -> Result<Vec<u64>, StorageError> {
+        let checkpoints =
+            self.checkpoints()?.into_iter().map(|it| (checkpoint_name(it), CHECKPOINT_MAGIC));
+        let mut named = Vec::new();
+        for (name, magic) in checkpoints.chain([(STATE_FILE.to_owned(), STATE_MAGIC)]) {
+            match self.load::<Owner>(&name, magic) {
+                Err(error) if error.is_corrupt() => {}
+                loaded => named.extend(loaded?.and_then(|owner| owner.log_identity)),
+            }
+        }
+        Ok(named)
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -76,7 +130,7 @@ impl ReplicaFiles {
         &self,
         state: &ReplicaState,
     ) -> Result<StagedVersion<'_>, StorageError> {
-        let (path, body) = (self.dir.join(STATE_FILE), state.encode_to_vec());
+        let (path, body) = (self.dir.join(STATE_FILE), self.encode(state));
         self.stored.stage(state.applied_index, || {
             StagedFile::write(&*self.disk, &path, STATE_MAGIC, VERSION, &body)
         })
@@ -88,7 +142,7 @@ impl ReplicaFiles {
         checkpoint: &ReplicaCheckpoint,
     ) -> Result<(), StorageError> {
         let path = self.dir.join(checkpoint_name(checkpoint.index));
-        write_small_file(&*self.disk, &path, CHECKPOINT_MAGIC, VERSION, &checkpoint.encode_to_vec())
+        write_small_file(&*self.disk, &path, CHECKPOINT_MAGIC, VERSION, &self.encode(checkpoint))
     }
 
     /// Writes a checkpoint without an fsync. If a power loss drops or tears it, the next start just
@@ -110,7 +164,7 @@ impl ReplicaFiles {
             return Ok(());
         }
         let path = self.dir.join(checkpoint_name(index));
-        let body = checkpoint.encode_to_vec();
+        let body = self.encode(checkpoint);
         StagedFile::write(&*self.disk, &path, CHECKPOINT_MAGIC, VERSION, &body)?
             .rename_into_place(&*self.disk)
     }
@@ -213,7 +267,7 @@ impl ReplicaFiles {
         aborted: &AbortedIndexFile,
     ) -> Result<(), StorageError> {
         let path = self.dir.join(indexed_name(ABORTED_PREFIX, aborted.first_index));
-        StagedFile::write(&*self.disk, &path, ABORTED_MAGIC, VERSION, &aborted.encode_to_vec())?
+        StagedFile::write(&*self.disk, &path, ABORTED_MAGIC, VERSION, &self.encode(aborted))?
             .rename_into_place(&*self.disk)
     }
 
@@ -266,6 +320,13 @@ impl ReplicaFiles {
         self.disk.sync_dir(&self.dir).map_err(self.io_error("sync", &self.dir))
     }
 
+    fn encode(&self, message: &impl Message) -> Vec<u8> {
+        let mut body = message.encode_to_vec();
+        let owner = Owner { log_identity: self.log_identity.filter(|_| self.names_log()) };
+        body.extend(owner.encode_to_vec());
+        body
+    }
+
     fn load<M: Message + Default>(
         &self,
         name: &str,
@@ -277,6 +338,11 @@ impl ReplicaFiles {
         else {
             return Ok(None);
         };
+        let named = Owner::decode(body.clone()).ok().and_then(|owner| owner.log_identity);
+        if named.zip(self.log_identity).is_some_and(|(named, own)| named != own) {
+            let detail = "it belongs to another log".to_owned();
+            return Err(StorageError::Corrupt { path, index: 0, detail });
+        }
         M::decode(body).map(Some).map_err(|error| {
             let detail =
                 format!("its checksum is valid but its content cannot be decoded: {error}");

@@ -5,6 +5,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use highwater_storage::{Disk, StorageError, SyncedTree, UnsyncedDisk};
 
@@ -123,7 +124,8 @@ impl Engine {
         self.check_is_new(new)?;
         let config = self.core_config(new.group, &new.settings, None);
         let config = CoreConfig { disk: Arc::clone(disk), dir: dir.to_owned(), ..config };
-        Ok(Core::write_files(&config, NewCore::from(new.clone()), floor)?)
+        let feature_level = self.inner.feature_level.load(Ordering::Acquire);
+        Ok(Core::write_files(&config, NewCore::from(new.clone()), floor, feature_level)?)
     }
 }
 

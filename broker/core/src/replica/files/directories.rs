@@ -3,10 +3,10 @@
 //!
 //! This module never decides that data may be deleted. Callers act on committed metadata.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_storage::{SavedState, StorageError};
+use highwater_storage::{Disk, SavedState, StorageError};
 use highwater_wire::internal::ReplicaState;
 
 use super::checkpoint::{ReplicaFiles, STATE_FILE};
@@ -16,6 +16,12 @@ use crate::replica::engine::{Engine, NewReplica, ReplicaError};
 
 /// The directory for replicas that are no longer used but whose deletion was not authorized.
 pub(crate) const SET_ASIDE: &str = "set-aside";
+
+/// Returns the node of the replica in `dir`, if its `replica` file is intact and names it.
+pub(crate) fn stored_owner(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Option<u64>, StorageError> {
+    let state = unless_corrupt(ReplicaFiles::new(Arc::clone(disk), dir).load_state())?;
+    Ok(state.and_then(|state| state.nodes.get(&state.replica_id).copied()))
+}
 
 impl Engine {
     /// Returns the topic ID of a group that is stored on this node.
@@ -62,28 +68,79 @@ impl Engine {
             Some(state) => state.replica_id.to_string(),
             None => "unknown".to_owned(),
         };
+        let to = self.move_aside(&self.group_dir(group), &format!("{group}-{replica}"))?;
+        self.remove_journal_record(group, state.as_ref())?;
+        Ok(to)
+    }
+
+    /// Moves a directory of `groups/`, if it exists, to `set-aside/NAME`. It adds a number to a name
+    /// that is taken.
+    pub(crate) fn move_aside(&self, from: &Path, name: &str) -> Result<PathBuf, StorageError> {
         let disk = self.disk();
         let parent = self.inner.config.dir.join(SET_ASIDE);
-        let mut to = parent.join(format!("{group}-{replica}"));
+        let mut to = parent.join(name);
         let mut copies = 1;
         while disk.try_exists(&to).map_err(io("look up", &to))? {
             copies += 1;
-            to = parent.join(format!("{group}-{replica}-{copies}"));
+            to = parent.join(format!("{name}-{copies}"));
         }
         let failed = |source| StorageError::Io {
             operation: "move a directory to",
             path: to.clone(),
             source,
         };
-        if !self.lacks_directory(group) {
+        if !matches!(disk.try_exists(from), Ok(false)) {
             disk.create_dir_all(&parent).map_err(failed)?;
-            disk.rename(&self.group_dir(group), &to).map_err(failed)?;
+            disk.rename(from, &to).map_err(failed)?;
             for dir in [&parent, &self.groups_dir(), &self.inner.config.dir] {
                 disk.sync_dir(dir).map_err(failed)?;
             }
         }
-        self.remove_journal_record(group, state.as_ref())?;
         Ok(to)
+    }
+
+    /// Disposes of a replica that its group has removed. It is set aside instead of deleted if it
+    /// may have acknowledged entries that the rest of the group never had.
+    pub(crate) async fn retire(&self, group: u64) -> Result<(), StorageError> {
+        let stored_conflict =
+            unless_corrupt(self.state_of(group))?.and_then(|state| state.conflict);
+        let is_incomplete = self.journal_record(group).is_ok_and(|saved| saved.is_incomplete());
+        if !is_incomplete && stored_conflict.or(self.conflict_of(group)).is_none() {
+            return self.remove(group).await;
+        }
+        let to = self.set_aside(group).await?;
+        tracing::warn!(group, to = %to.display(), "set aside a removed replica that may have other events");
+        Ok(())
+    }
+
+    /// Fails if the replica of `group` has stored another topic's ID than the `expected` one.
+    pub(crate) fn check_topic(
+        &self,
+        group: u64,
+        stored: &str,
+        expected: &str,
+    ) -> Result<(), StorageError> {
+        if stored == expected {
+            return Ok(());
+        }
+        let (path, detail) =
+            (self.group_dir(group).join(STATE_FILE), "it belongs to another topic".into());
+        Err(StorageError::Corrupt { path, index: 0, detail })
+    }
+
+    /// Fails if the directory of `group` was copied from another node or another group.
+    fn check_owner(&self, group: u64, state: &ReplicaState) -> Result<(), StorageError> {
+        let owner = state.nodes.get(&state.replica_id).copied().filter(|_| self.node() != 0);
+        let detail = match owner.filter(|owner| *owner != self.node()) {
+            Some(owner) => format!("it belongs to the replica on node {owner}"),
+            None if state.group_id != group => format!("it belongs to group {}", state.group_id),
+            None => return Ok(()),
+        };
+        Err(StorageError::Corrupt {
+            path: self.group_dir(group).join(STATE_FILE),
+            index: 0,
+            detail,
+        })
     }
 
     /// Takes a replica out of service and deletes its data. Call this only after a committed
@@ -103,9 +160,11 @@ impl Engine {
         self.inner.journal.lock().remove(state.map_or(group, journal_key))
     }
 
-    /// Returns the journal record of the group's on-disk replica.
+    /// Returns the journal record of the group's on-disk replica, which must be this node's.
     pub(crate) fn journal_record(&self, group: u64) -> Result<SavedState, StorageError> {
-        let key = self.state_of(group)?.map_or(group, |state| journal_key(&state));
+        let state = self.state_of(group)?;
+        state.iter().try_for_each(|state| self.check_owner(group, state))?;
+        let key = state.map_or(group, |state| journal_key(&state));
         Ok(self.inner.journal.lock().saved(key))
     }
 
@@ -120,14 +179,14 @@ impl Engine {
         };
         if was_in_service {
             let dir = self.group_dir(new.group);
-            let missing = match self.lacks_directory(new.group) {
-                true => format!("its directory {}", dir.display()),
-                false => format!("its file {}", dir.join(STATE_FILE).display()),
-            };
+            if !self.lacks_directory(new.group) {
+                let (path, detail) = (dir.join(STATE_FILE), "the file is missing".to_owned());
+                return Err(StorageError::Corrupt { path, index: 0, detail }.into());
+            }
             return Err(ReplicaError::State(format!(
-                "replica {} was in service here and {missing} is gone; restore it, or have the cluster replace the replica \
-                 ('broker-cli cluster replace-replica')",
+                "replica {} was in service here and its directory {} is gone",
                 new.replica,
+                dir.display()
             )));
         }
         if was_initial_member {

@@ -38,7 +38,7 @@ impl DelayedCommits {
             return Some(outbound);
         }
         let key = (group, message.to);
-        if outbound.wants_appended || !message.entries.is_empty() {
+        if outbound.wants_appended || !message.entries.is_empty() || !message.context.is_empty() {
             // This message's commit index is at least as new as the queued one.
             self.messages.remove(&key);
             return Some(outbound);

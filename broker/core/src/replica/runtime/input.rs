@@ -119,6 +119,8 @@ pub enum Input {
     Received { group: u64, message: Message, staged: Result<StagedCompaction, String> },
     /// Transfer leadership, and respond with the target replica.
     Transfer { group: u64, to: Option<u64>, response: oneshot::Sender<Option<u64>> },
+    /// Start an election above this term.
+    RaiseTerm { group: u64, term: u64 },
     /// Messages to this node are not being delivered.
     Unreachable { node: u64 },
     /// The connection to this node broke.

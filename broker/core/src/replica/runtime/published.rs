@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use highwater_wire::internal::Conflict;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -27,6 +28,7 @@ pub struct SharedState {
     pub group: u64,
     pub replica: u64,
     pub node: u64,
+    pub(crate) topic_id: Box<str>,
     /// The membership, which is replaced as a whole on every change.
     pub members: RankedLock<RwLock<Arc<Members>>>,
     pub reader: PartitionReader,
@@ -51,6 +53,10 @@ pub struct SharedState {
     /// Set once the partition's queues have had a leader on this node.
     pub(crate) transfer_notices: RankedLock<Mutex<Option<mpsc::Sender<TransferNotice>>>>,
     pub quarantined: OnceLock<Quarantine>,
+    /// Set before `quarantined`, if a conflict is the reason.
+    pub(crate) conflict: OnceLock<Conflict>,
+    /// A leader epoch, and the offset from which its uploader has found other records in the store.
+    pub(crate) store_conflict: RankedLock<Mutex<Option<(u64, u64)>>>,
     /// The topic's traffic counters, cached so that counting produce and fetch traffic takes no
     /// lock.
     pub traffic: OnceLock<Arc<TopicTraffic>>,

@@ -46,6 +46,7 @@ use self::network::{Network, Packet};
 use self::oracle::{Oracle, is_quorum};
 use self::plan::{Faults, GroupKind};
 use super::options::PartitionSettings;
+use super::state::digests::DIGESTS_LEVEL;
 
 pub use feature::{Cluster, Feature, Pending, Phase, poll_now};
 pub(crate) use history::Subject;
@@ -139,7 +140,11 @@ impl World {
             kind,
             nodes,
             partitions: partitions.into_iter().collect(),
-            feature_level: feature.as_ref().map(|feature| feature.feature_level()),
+            feature_level: match &feature {
+                Some(feature) => Some(feature.feature_level()),
+                // A leader depends on its followers' comparisons only from this level on.
+                None => seed.is_multiple_of(2).then_some(DIGESTS_LEVEL),
+            },
             injected_bug: faults.injected_bug,
             varies_workers: faults.varies_workers,
         };

@@ -2,6 +2,7 @@
 //! mirror and its remote pointer.
 
 pub(super) mod aborted_index;
+pub(super) mod digests;
 pub(super) mod fences;
 pub(super) mod keyed_batches;
 pub(super) mod marker;

@@ -128,7 +128,23 @@ impl Group {
     pub(crate) fn take_effects(&mut self) -> Effects {
         self.balance();
         self.has_new_epoch = false;
+        if cfg!(debug_assertions) && self.effects.must_store {
+            self.check_invariants();
+        }
         std::mem::take(&mut self.effects)
+    }
+
+    /// Panics if the group must not be stored as it is.
+    fn check_invariants(&self) {
+        for (topic_partition, owner) in &self.owners {
+            let is_valid = self.members.contains_key(&owner.member_id) && owner.epoch <= self.epoch;
+            assert!(is_valid, "{topic_partition:?} has {owner:?} in epoch {}", self.epoch);
+        }
+        let mut static_ids = BTreeSet::new();
+        for (id, Member { spec, .. }) in self.members.iter() {
+            assert_eq!(*id, spec.member_id);
+            assert!(spec.static_id.is_empty() || static_ids.insert(&spec.static_id), "{spec:?}");
+        }
     }
 
     /// Returns the epoch for partitions assigned now.

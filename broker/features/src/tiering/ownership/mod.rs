@@ -43,6 +43,8 @@ const CLAIM_MISSING: &str = "the store lacks this cluster's claim, so the node u
 pub(super) struct Tenure {
     /// How often the objects have been handed over.
     pub(super) handovers: u64,
+    /// The Unix time of the last of those, in milliseconds.
+    pub(super) handed_over_ms: i64,
     /// Whether the feature level allows `superseded` objects.
     pub(super) may_store_lists: bool,
 }
@@ -52,6 +54,7 @@ impl Tenure {
     pub(super) fn new(ownership: Option<&Ownership>) -> Self {
         ownership.map_or_else(Self::default, |ownership| Self {
             handovers: ownership.handovers(),
+            handed_over_ms: ownership.handed_over_ms,
             may_store_lists: true,
         })
     }

@@ -40,6 +40,7 @@ node_methods! {
     READ_COMPACTED = "ReadCompacted",
     TRANSFER_GROUP = "TransferGroup",
     GET_COPIES = "GetCopies",
+    INSPECT_SET_ASIDE = "InspectSetAside",
     RECOVER_GROUP = "RecoverGroup",
     GET_MEMBERS = "GetMembers",
     DESCRIBE_QUORUM = "DescribeQuorum",

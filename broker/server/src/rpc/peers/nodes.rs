@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 use super::copy_guard::CopyGuard;
 use super::sender::{Sender, check_node};
 use super::{node_methods, probe};
-use crate::cluster::{Node, was_removed};
+use crate::cluster::{Node, SetAsideCopies, was_removed};
 use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::rpc::calls::Calls;
@@ -89,6 +89,7 @@ impl NodeService {
         calls.unary(node_methods::READ_COMPACTED, &service, Self::read_compacted);
         calls.unary(node_methods::TRANSFER_GROUP, &service, Self::transfer_group);
         calls.unary(node_methods::GET_COPIES, &service, Self::get_copies);
+        calls.unary(node_methods::INSPECT_SET_ASIDE, &service, Self::inspect_set_aside);
         calls.unary(node_methods::RECOVER_GROUP, &service, Self::recover_group);
         calls.unary(node_methods::GET_MEMBERS, &service, Self::get_members);
         calls.unary(node_methods::DESCRIBE_QUORUM, &service, Self::describe_quorum);
@@ -234,6 +235,14 @@ impl NodeService {
     ) -> Result<Response<internal::GetCopiesResponse>, Status> {
         self.check(&request)?;
         Ok(Response::new(self.node().get_copies(request.get_ref().group_id).await))
+    }
+
+    async fn inspect_set_aside(
+        self: Arc<Self>,
+        request: Request<internal::InspectSetAsideRequest>,
+    ) -> Result<Response<internal::InspectSetAsideResponse>, Status> {
+        self.check(&request)?;
+        respond(SetAsideCopies(&self.node()).inspect(request.into_inner()).await)
     }
 
     async fn recover_group(

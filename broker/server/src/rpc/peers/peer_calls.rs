@@ -30,8 +30,8 @@ use crate::service::produce_timeout;
 /// The timeout of a call, in addition to any wait that the request specifies.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The additional time allowed for installing a replica during recovery.
-const RECOVERY_MAX: Duration = Duration::from_secs(30);
+/// The additional time allowed for a step of a recovery, which may read or rewrite a whole replica.
+const RECOVERY_MAX: Duration = Duration::from_secs(80);
 
 /// The additional time allowed for a new leader to load a partition's queues.
 const QUEUE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -283,7 +283,15 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::GetCopiesRequest,
     ) -> Result<internal::GetCopiesResponse, PeerError> {
-        self.call(address, node_methods::GET_COPIES, request).await
+        self.call_with_wait(address, node_methods::GET_COPIES, request, RECOVERY_MAX).await
+    }
+
+    async fn inspect_set_aside(
+        &self,
+        address: &str,
+        request: internal::InspectSetAsideRequest,
+    ) -> Result<internal::InspectSetAsideResponse, PeerError> {
+        self.call_with_wait(address, node_methods::INSPECT_SET_ASIDE, request, RECOVERY_MAX).await
     }
 
     async fn recover_group(

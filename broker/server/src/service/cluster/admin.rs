@@ -8,6 +8,7 @@ use highwater_wire::v1;
 
 use super::ClusterService;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::SetAsideCopies;
 use crate::error::BrokerError;
 use crate::service::{NodeId, count};
 
@@ -77,6 +78,28 @@ impl ClusterService {
             }
         }
         Ok(response)
+    }
+
+    /// Lists the copies that no longer serve.
+    pub(crate) async fn list_set_aside(
+        &self,
+        principal: &Principal,
+        request: v1::ListSetAsideRequest,
+    ) -> Result<v1::ListSetAsideResponse, BrokerError> {
+        self.authorizer.authorize_on_cluster(principal).await?;
+        self.authorizer.authorize(principal, Right::Admin, Resource::Cluster)?;
+        Ok(SetAsideCopies(&self.node).list(request).await)
+    }
+
+    /// Reads one of those copies. It may belong to any topic, or to none that still exists.
+    pub(crate) async fn read_set_aside(
+        &self,
+        principal: &Principal,
+        request: v1::ReadSetAsideRequest,
+    ) -> Result<v1::ReadSetAsideResponse, BrokerError> {
+        self.authorizer.authorize_on_cluster(principal).await?;
+        self.authorizer.authorize(principal, Right::Admin, Resource::Cluster)?;
+        SetAsideCopies(&self.node).read(request).await
     }
 
     async fn authorize_recovery(

@@ -109,6 +109,18 @@ fn event_format(parameters: &Parameters) -> Result<EventFormat, HttpError> {
     }
 }
 
+/// Whether the ends that a read has reached were the real ones. A deposed leader also serves reads,
+/// but cannot confirm its end.
+async fn was_read_from_leaders(web: &Web, caller: &Caller, read: &Cursor) -> bool {
+    let only = read.next.keys().next().copied().filter(|_| read.next.len() == 1);
+    let ends = web.service.cursors().open(&caller.principal, &read.topic, only, positions::end());
+    let Ok(ends) = ends.await else { return false };
+    read.next.iter().all(|(partition, next)| {
+        ends.next.get(partition).is_some_and(|end| end <= next)
+            || ends.epochs.get(partition).is_some_and(|it| read.epochs.get(partition) == Some(it))
+    })
+}
+
 async fn page(
     web: &Arc<Web>,
     caller: &Caller,
@@ -129,6 +141,10 @@ async fn page(
         true => web.service.groups().read_end(&caller.principal, &page.cursor).await?.holds,
         false => Vec::new(),
     };
+    let caught_up = page.is_exhausted
+        && was_unblocked
+        && holds.is_empty()
+        && was_read_from_leaders(web, caller, &page.cursor).await;
     let next = page.cursor.to_text();
     // A group's reader sends the cursor back in a body.
     if parameters.text("group").is_none() {
@@ -140,7 +156,7 @@ async fn page(
     let view = PageView {
         events: events.collect(),
         next,
-        caught_up: page.is_exhausted && was_unblocked && holds.is_empty(),
+        caught_up,
         held_by: holds.iter().map(HoldView::from).collect(),
         reset: lost.collect(),
         unavailable: page.unavailable.clone(),

@@ -25,7 +25,7 @@ pub(super) struct CopyResult {
     pub(super) new_records: u64,
     pub(super) new_bytes: u64,
     /// The offsets that were deleted before they could be read.
-    pub(super) missing: Option<String>,
+    pub(super) missing: Vec<String>,
     /// The offsets that were skipped because the object store has lost them.
     pub(super) unreadable: Vec<String>,
     /// Whether it has records of a transaction that is not known to have committed before the cut.
@@ -117,11 +117,11 @@ impl Source<'_> {
                 }
             }
             match attempt? {
-                Attempt::Done(copied) => {
+                Attempt::Done(mut copied) => {
                     let (first, next) = (initial.start, scope.stable.start.min(initial.end));
-                    let missing = (first < next)
-                        .then(|| format!("offsets {first} to {} of {self}", next - 1));
-                    let mut copied = CopyResult { missing, ..copied };
+                    if first < next {
+                        copied.missing.insert(0, self.describe(first..next));
+                    }
                     if let Some(previous) = previous {
                         copied.is_rolled_back =
                             self.has_lost(repository, previous, &copied.copy, &unreadable).await?;
@@ -131,11 +131,7 @@ impl Source<'_> {
                     return Ok(copied);
                 }
                 Attempt::OutOfRange(position) => {
-                    let bounds = self.bounds().await?;
-                    if bounds.start <= position || bounds.end < initial.end {
-                        return Err(self.truncation_error());
-                    }
-                    scope.start_at(bounds.start);
+                    scope.start_at(self.start_after_deletion(position, initial.end).await?);
                 }
                 // Compaction may have been on only between two runs.
                 Attempt::Compacted => scope.is_compacted = true,
@@ -150,6 +146,20 @@ impl Source<'_> {
             format!("retention or compaction changed {self} in each of {ATTEMPTS_MAX} reads");
         Err(Failure::error(message)
             .hint("raise the topic's retention or min.compaction.lag.ms, and try again"))
+    }
+
+    fn describe(&self, offsets: Range<i64>) -> String {
+        format!("offsets {} to {} of {self}", offsets.start, offsets.end - 1)
+    }
+
+    /// Returns the log start offset after `position` has left a partition that reached `end`. Fails
+    /// unless a deletion explains that.
+    async fn start_after_deletion(&self, position: i64, end: i64) -> Result<i64, Failure> {
+        let bounds = self.bounds().await?;
+        if bounds.start <= position || bounds.end < end {
+            return Err(self.truncation_error());
+        }
+        Ok(bounds.start)
     }
 
     async fn attempt(
@@ -178,14 +188,23 @@ impl Source<'_> {
         while position < reader.end {
             if let Some(lost) = unreadable.iter().find(|lost| lost.contains(&position)) {
                 let end = lost.end.min(reader.end);
-                result.unreadable.push(format!("offsets {position} to {} of {self}", end - 1));
+                result.unreadable.push(self.describe(position..end));
                 position = end;
                 writer.finish_file().await?;
                 continue;
             }
             let has_earlier_data = position > bounds.start;
             let Some(batches) = reader.read(&mut position).await? else {
-                return Ok(Attempt::OutOfRange(position));
+                // In a compacted topic, the gap may have had the tombstones of the earlier keys.
+                if is_compacted || !has_earlier_data {
+                    return Ok(Attempt::OutOfRange(position));
+                }
+                let end =
+                    self.start_after_deletion(position, scope.tail.end).await?.min(reader.end);
+                result.missing.push(self.describe(position..end));
+                position = end;
+                writer.finish_file().await?;
+                continue;
             };
             may_lack_tombstones |= reader.found_gap && has_earlier_data;
             for batch in batches.iter().take_while(|batch| batch.first_offset() < reader.end) {
@@ -247,15 +266,19 @@ impl Source<'_> {
         }
         // A file is reused only if the cluster still has its last batch.
         let is_replaced = |file: &&DataFile| copy.files.iter().all(|it| it.path != file.path);
-        let Some(file) = previous.files.last().filter(is_replaced) else { return Ok(false) };
-        let offset = file.next_offset - 1;
-        if offset < copy.first_offset || unreadable.iter().any(|lost| lost.contains(&offset)) {
-            return Ok(false);
+        let replaced = previous.files.iter().rev().take_while(is_replaced);
+        for file in replaced.take_while(|file| file.next_offset > copy.first_offset) {
+            let offset = file.next_offset - 1;
+            if unreadable.iter().any(|lost| lost.contains(&offset)) {
+                continue;
+            }
+            let saved = repository.summarize(file, offset).await?.ok().and_then(|it| it.last_batch);
+            let current = self.batch_at(offset).await?.filter(|it| it.first_offset() <= offset);
+            if let Some((saved, current)) = saved.zip(current) {
+                return Ok(saved.conflicts_with(&current, self.is_compacted()));
+            }
         }
-        let saved = repository.summarize(file, offset).await?.ok().and_then(|it| it.last_batch);
-        let current = self.batch_at(offset).await?.filter(|it| it.first_offset() <= offset);
-        let pair = saved.zip(current);
-        Ok(pair.is_some_and(|(saved, current)| saved.conflicts_with(&current, self.is_compacted())))
+        Ok(false)
     }
 
     /// Copies the tail, or returns what has prevented that.

@@ -28,6 +28,8 @@ const EXISTS_HINT: &str = "delete it first, or restore under another name: --as 
 
 pub(super) struct Plan {
     pub(super) marker: Marker,
+    /// The number of nodes that can take a replica.
+    nodes: u32,
     pub(super) jobs: Vec<Job>,
     /// The topics that `--skip-damaged` excludes.
     pub(super) damaged_topics: Vec<String>,
@@ -97,11 +99,12 @@ impl Restorer<'_> {
             return Err(Failure::error(message)
                 .hint("upgrade all nodes and run 'broker-cli cluster finalize'"));
         }
-        let nodes = cluster.nodes.iter().filter(|node| node.state != NodeState::Draining).count();
-        let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
+        // A partition with replicas on dead nodes may never elect a leader.
+        let live = cluster.nodes.iter().filter(|it| it.alive && it.state != NodeState::Draining);
+        let nodes = u32::try_from(live.count()).unwrap_or(u32::MAX).max(1);
 
-        let mut plan =
-            Plan { marker: Marker::new(&topics), jobs: Vec::new(), damaged_topics: Vec::new() };
+        let marker = Marker::new(&topics);
+        let mut plan = Plan { marker, nodes, jobs: Vec::new(), damaged_topics: Vec::new() };
         for topic in topics {
             let mut config = topic.copy.config.clone();
             let replication_factor = topic.copy.replication_factor.min(nodes);
@@ -330,7 +333,10 @@ impl Restorer<'_> {
             let planned = planned.map_err(|error| {
                 Failure::from(error).context(&context).hint_if(reason::TOPIC_EXISTS, EXISTS_HINT)
             })?;
-            warn_if_two_replicas(&format!("topic {name}"), planned.replication_factor as usize);
+            // Without a saved factor, the broker's default counts dead nodes too.
+            let wanted = job.topic.copy.replication_factor.max(planned.replication_factor);
+            job.replication_factor = wanted.min(plan.nodes);
+            warn_if_two_replicas(&format!("topic {name}"), job.replication_factor as usize);
             // The broker returns values such as '7d' in their stored form.
             job.config.extend(
                 planned.config.into_iter().filter(|setting| overrides.contains_key(&setting.0)),
@@ -338,10 +344,10 @@ impl Restorer<'_> {
             let (config, contents, now_ms) = (&mut job.config, &job.contents, env::wall_ms());
             job.held_back =
                 settings::hold_back_retention(config, &defaults, &overrides, contents, now_ms);
-            let (saved, possible) = (job.topic.copy.replication_factor, job.replication_factor);
-            if possible < saved {
+            let possible = job.replication_factor;
+            if possible < wanted && job.progress == Progress::New {
                 warn(format!(
-                    "'{name}' is restored with replication factor {possible} instead of {saved}"
+                    "'{name}' is restored with replication factor {possible} instead of {wanted}, because only {possible} of the nodes can take replicas"
                 ));
             }
         }

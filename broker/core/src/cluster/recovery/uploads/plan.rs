@@ -15,6 +15,7 @@ use highwater_wire::epochs::may_span_recovery;
 use highwater_wire::internal::{CopyHistory, UploadsContinuation};
 use highwater_wire::v1::UploadsChoice;
 
+use crate::cluster::recovery::salvage::SalvagePlan;
 use crate::replica::RemotePointer;
 
 /// Returns the lowest offset to which a recovery after a leader epoch has truncated the partition.
@@ -42,6 +43,8 @@ pub struct RecoveryPlan {
     pub warnings: Vec<String>,
     /// Why the plan must not be executed without another choice.
     pub obstacle: Option<String>,
+    /// Set if the copy is damaged.
+    pub salvage: Option<SalvagePlan>,
 }
 
 /// How a copy relates to a history in the store.
@@ -148,7 +151,12 @@ impl RecoveryPlan {
         plan.check_unlisted(stored, copy);
         let mut histories = stored.histories.iter();
         for history in histories.by_ref() {
-            let relation = copy.relation_to(store, stored, history, truncated_since).await?;
+            let mut relation = copy.relation_to(store, stored, history, truncated_since).await?;
+            if let Some(offset) = copy.history.store_conflict_offset
+                && history.offsets().end > offset
+            {
+                relation = plan.for_serving_copy(copy, history, (relation, offset), choice);
+            }
             if plan.apply(copy, history, relation, choice) {
                 break;
             }
@@ -180,10 +188,34 @@ impl RecoveryPlan {
         self.warnings.push(format!("abandons {what} that no readable manifest lists"));
         if stored.has_lost_manifest(known) {
             self.obstacle = Some(format!(
-                "the manifest of {what} in {} is missing or corrupt; put back a copy of it, or give \
-                 those events up with 'cluster recover --abandon-uploads'",
+                "the manifest of {what} in {0} is missing or corrupt; put back a copy of it, run \
+                 'remote rebuild-manifest {0}', or give those events up with 'cluster recover \
+                 --abandon-uploads'",
                 stored.directory
             ));
+        }
+    }
+
+    /// Returns the relation of a copy whose uploader has found a conflict at `offset`. It keeps
+    /// accepting events, so it may diverge at any moment, and the operator has to choose.
+    fn for_serving_copy(
+        &mut self,
+        copy: &SurvivingCopy,
+        history: &History,
+        (relation, offset): (Relation, u64),
+        choice: UploadsChoice,
+    ) -> Relation {
+        let has_new_events =
+            copy.epoch_at(copy.end_offset.saturating_sub(1)) == Some(copy.leader_epoch);
+        match relation {
+            Relation::Behind if choice == UploadsChoice::Prefer && !has_new_events => {
+                let end = copy.end_offset;
+                self.warnings
+                    .push(format!("sets aside any events that arrive from offset {end} on"));
+                relation
+            }
+            Relation::Diverged(from) => Relation::Diverged(from.max(offset)),
+            _ => Relation::Diverged(offset.max(history.offsets().start)),
         }
     }
 
@@ -202,8 +234,9 @@ impl RecoveryPlan {
             Relation::Diverged(from) if is_preferred => {
                 self.continue_from(history, relation);
                 self.unchanged_to = from;
-                self.warnings
-                    .push(format!("sets aside the replica's {}", events(from..copy.end_offset)));
+                let own = Some(from..copy.end_offset).filter(|offsets| !offsets.is_empty());
+                let own = own.map(|it| format!("sets aside the replica's {}", describe_events(it)));
+                self.warnings.extend(own);
             }
             Relation::Diverged(from) => {
                 self.abandon(from.max(offsets.start)..offsets.end, "differ from the replica's");
@@ -226,7 +259,7 @@ impl RecoveryPlan {
     }
 
     fn abandon(&mut self, offsets: Range<u64>, why: &str) {
-        let events = events(offsets);
+        let events = describe_events(offsets);
         self.warnings.push(format!("abandons the store's {events}"));
         self.obstacle.get_or_insert(format!(
             "the store's {events} {why}; keep them with 'cluster recover --prefer-uploads', or \
@@ -248,7 +281,7 @@ impl RecoveryPlan {
         });
         if let Some((first, last)) = history.missing.first().zip(history.missing.last()) {
             self.warnings.push(format!(
-                "cannot read {} of offsets {} to {}, whose objects are missing",
+                "cannot read {} of offsets {} to {}, whose objects are missing or corrupt",
                 history.missing.iter().map(|it| it.end_offset - it.base_offset).sum::<u64>(),
                 first.base_offset,
                 last.end_offset - 1
@@ -258,7 +291,7 @@ impl RecoveryPlan {
 }
 
 /// Describes offsets that are not empty. Transactions' markers count as events.
-fn events(Range { start, end }: Range<u64>) -> String {
+pub(in crate::cluster) fn describe_events(Range { start, end }: Range<u64>) -> String {
     match end - start {
         1 => format!("1 event (offset {start})"),
         count => format!("{count} events (offsets {start} to {})", end - 1),

@@ -230,9 +230,12 @@ fn publish(
         leader_changed(replica.shared.group, node, now.term);
         *replica.shared.followers.lock() = replica.core.followers();
     }
-    if let Some(quarantine) = replica.core.quarantined()
-        && replica.shared.quarantined.set(quarantine.clone()).is_ok()
-    {
-        quarantines.fetch_add(1, Ordering::Relaxed);
+    if let Some(quarantine) = replica.core.quarantined() {
+        if let Some(conflict) = replica.core.conflict() {
+            _ = replica.shared.conflict.set(conflict);
+        }
+        if replica.shared.quarantined.set(quarantine.clone()).is_ok() {
+            quarantines.fetch_add(1, Ordering::Relaxed);
+        }
     }
 }

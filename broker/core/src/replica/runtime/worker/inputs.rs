@@ -39,6 +39,9 @@ impl Worker {
             Input::Propose { group, body, response } => self.queue_proposal(group, body, response),
             Input::ReadIndex { group, response } => self.queue_read_index(group, response.into()),
             Input::Transfer { group, to, response } => self.transfer(group, to, response),
+            Input::RaiseTerm { group, term } => {
+                self.with_core(group, |core, effects| core.raise_term(term, effects));
+            }
 
             // Queries of this replica's state.
             Input::Progress { group, response } => {

@@ -1,0 +1,118 @@
+//! Plans and ends a conflict: between replicas (ADR 130), or with the object store (ADR 102).
+//!
+//! If the chosen side has a majority, the group keeps its members and keeps serving. It only raises
+//! its leader epoch as a recovery does, and replaces the replicas that differ.
+
+use std::time::Duration;
+
+use super::copies::FoundCopies;
+use super::uploads::plan::{RecoveryPlan, describe_events};
+use super::{LostGroup, recovery_error};
+use crate::cluster::node::Node;
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
+use crate::error::BrokerError;
+
+/// How long a group may take to elect a leader in its new epoch.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A conflict that some copy has reported.
+pub(super) struct Conflict {
+    /// The first offset at which the replicas may differ, unless only the store does.
+    pub(super) offset: Option<u64>,
+    /// The first offset at which the store may differ, if it does.
+    pub(super) store_offset: Option<u64>,
+    /// The nodes whose replicas are quarantined for it.
+    pub(super) quarantined: Vec<NodeId>,
+    /// The leader's node, if a majority still serves.
+    pub(super) serving: Option<NodeId>,
+}
+
+impl Conflict {
+    pub(super) async fn find(node: &Node, lost: &LostGroup, found: &FoundCopies) -> Option<Self> {
+        let offsets =
+            found.histories.iter().filter_map(|(id, it)| Some((*id, it.conflict_offset?)));
+        let (quarantined, offsets): (Vec<NodeId>, Vec<u64>) = offsets.unzip();
+        let store_offset = found.histories.values().find_map(|it| it.store_conflict_offset);
+        if quarantined.is_empty() && store_offset.is_none() {
+            return None;
+        }
+        let has_majority = node.check_quorum_without(lost.group, &quarantined).await.is_ok();
+        let leader = match lost.group {
+            METADATA_GROUP => Some(node.metadata_leader()),
+            group => node.shared_view().leaders.get(&group).map(|(leader, _)| *leader),
+        };
+        let serving = leader.filter(|_| has_majority);
+        Some(Self { offset: offsets.into_iter().min(), store_offset, quarantined, serving })
+    }
+
+    /// Adds to the plan for a recovery from `from` what the other side loses.
+    pub(super) fn amend(
+        &self,
+        plan: &mut RecoveryPlan,
+        from: NodeId,
+        lost: &LostGroup,
+        found: &FoundCopies,
+    ) {
+        let is_quarantined = self.quarantined.contains(&from);
+        if let Some(leader) = self.serving.filter(|leader| *leader != from && !is_quarantined) {
+            // A follower may lack what the leader has acknowledged.
+            plan.obstacle = Some(format!("node {leader} leads this side; recover from that node"));
+        }
+        let Some(offset) = self.offset else { return };
+        plan.unchanged_to = plan.unchanged_to.min(offset);
+        let candidates = found.candidates();
+        let others = candidates.iter().map(|(copy, _)| *copy);
+        let others = others.filter(|it| self.quarantined.contains(&it.node_id) != is_quarantined);
+        let Some(other) = others.max_by_key(|copy| (copy.end_offset, copy.last_index)) else {
+            return;
+        };
+        let (node, offsets) = (other.node_id, offset..other.end_offset.unsigned_abs());
+        plan.warnings.push(if lost.partition.is_none() {
+            format!("sets aside the conflicting changes on node {node}")
+        } else if offsets.is_empty() {
+            format!("replaces the conflicting replica on node {node}, which has no other events")
+        } else {
+            format!("sets aside the conflicting {} on node {node}", describe_events(offsets))
+        });
+    }
+
+    /// Whether a recovery from `from` leaves the serving majority in place.
+    pub(super) fn keeps_members(
+        &self,
+        lost: &LostGroup,
+        from: NodeId,
+        plan: &RecoveryPlan,
+    ) -> bool {
+        // Both sides of the metadata may have issued the same IDs, which only a recovery skips.
+        self.serving == Some(from) && lost.partition.is_some() && plan.continuation.is_none()
+    }
+
+    /// Replaces the replicas that differ. Their nodes set them aside.
+    pub(super) async fn replace_quarantined(
+        &self,
+        node: &Node,
+        group: GroupId,
+    ) -> Result<(), BrokerError> {
+        let metadata = node.metadata();
+        match metadata.topics.locate(group).filter(|_| !self.quarantined.is_empty()) {
+            Some((topic, partition, _)) => {
+                let replaced = self.quarantined.clone();
+                node.reassign_partition(&topic.name, partition, Vec::new(), replaced).await
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// Makes the local replica's group elect a leader in an epoch above `leader_epoch`.
+pub(super) async fn raise_epoch(
+    node: &Node,
+    group: GroupId,
+    leader_epoch: u64,
+) -> Result<(), BrokerError> {
+    let replica =
+        node.replica(group).ok_or_else(|| recovery_error("the replica has moved".into()))?;
+    tokio::time::timeout(ELECTION_TIMEOUT, replica.raise_epoch(leader_epoch)).await.map_err(|_| {
+        BrokerError::NotReady { why: "the partition has not elected a leader yet".into() }
+    })
+}

@@ -1,0 +1,162 @@
+//! Finds the copies of a Raft group that a recovery can start from, on this node and on the others.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use highwater_storage::StorageError;
+use highwater_wire::internal::{CopyHistory, GetCopiesRequest, GetCopiesResponse};
+use highwater_wire::v1;
+use prost::Message as _;
+
+use super::LostGroup;
+use crate::cluster::metadata::Metadata;
+use crate::cluster::node::Node;
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId, QueueStart};
+use crate::replica::{ReplicaCopy, Salvage, SalvageContext};
+
+/// Timeout for a node to list its copies.
+const LIST_TIMEOUT: Duration = Duration::from_secs(4);
+/// The same for a node that sends messages. It may have to read all of a damaged copy.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The copies on the nodes that responded.
+pub(super) struct FoundCopies {
+    pub(super) replicas: v1::RecoverResponse,
+    /// Describes each node's best copy. Older nodes, which cannot continue from the store, send none.
+    pub(super) histories: BTreeMap<NodeId, CopyHistory>,
+}
+
+impl FoundCopies {
+    /// Lists the copies on all nodes that respond. It asks every node, not only the group's
+    /// holders, because any node may have a replica that was set aside.
+    pub(super) async fn find(node: &Node, lost: &LostGroup) -> Self {
+        let request = GetCopiesRequest { group_id: lost.group };
+        let nodes = node.other_nodes();
+        let requests = nodes.iter().map(|(id, address)| async move {
+            let timeout = if node.is_alive(*id) { SURVEY_TIMEOUT } else { LIST_TIMEOUT };
+            let response = node.inner.deps.calls.get_copies(address, request);
+            (*id, tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok))
+        });
+        let (own, responses) = futures::join!(node.get_copies(lost.group), join_all(requests));
+        let (mut found, mut histories) = (v1::RecoverResponse::default(), BTreeMap::new());
+        for (id, response) in [(node.id(), Some(own))].into_iter().chain(responses) {
+            match response.filter(|response| !response.awaits_replacement) {
+                Some(response) => {
+                    found.copies.extend(response.copies);
+                    histories.extend(response.history.map(|history| (id, history)));
+                }
+                None if lost.holders.contains(&id) => found.silent_node_ids.push(id),
+                None => {}
+            }
+        }
+        // A damaged copy reports a position only if it can be salvaged.
+        found.copies.sort_by_key(|copy| {
+            let rank = (copy.leader_epoch, copy.last_index, copy.damage.is_empty());
+            (std::cmp::Reverse(rank), copy.is_set_aside)
+        });
+        Self { replicas: found, histories }
+    }
+
+    /// Returns each node's best copy that is readable or can be salvaged, best first.
+    pub(super) fn candidates(&self) -> Vec<(&v1::ReplicaCopy, CopyHistory)> {
+        let mut candidates: Vec<(&v1::ReplicaCopy, CopyHistory)> = Vec::new();
+        for copy in &self.replicas.copies {
+            let history = self.histories.get(&copy.node_id).cloned().unwrap_or_default();
+            let is_first = candidates.iter().all(|(other, _)| other.node_id != copy.node_id);
+            if is_first && (copy.damage.is_empty() || history.salvage.is_some()) {
+                candidates.push((copy, history));
+            }
+        }
+        candidates
+    }
+}
+
+/// Describes this node's copies to the node that coordinates a recovery. Blocks.
+pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse, StorageError> {
+    let damage = node.inner.replicas.lasting_failure(group);
+    let copies = local_copies(node, group, damage, |survey| {
+        // The operator lists the copies more than once, and a request may time out.
+        let cached = node.inner.replicas.survey_of(group);
+        let mut cached = cached.lock();
+        let salvage = cached.clone().map_or_else(survey, Ok)?;
+        Ok(Arc::clone(cached.insert(salvage)))
+    })?;
+    let conflict_offset = copies.iter().find_map(|copy| copy.conflict).map(|it| it.offset);
+    let history = copies.first().map(|best| node.engine().history_of(group, best));
+    let history = history.map(|history| CopyHistory { conflict_offset, ..history });
+    let is_damaged = node.inner.replicas.damaged().contains(&group);
+    let reported = copies.into_iter().map(|copy| v1::ReplicaCopy {
+        node_id: node.id(),
+        leader_epoch: copy.leader_epoch,
+        last_index: copy.last_index,
+        end_offset: match group {
+            METADATA_GROUP => 0,
+            _ => i64::try_from(copy.end_offset).unwrap_or(i64::MAX),
+        },
+        // A copy that is readable but cannot serve does not count towards a majority.
+        is_set_aside: copy.set_aside.is_some()
+            || copy.is_incomplete
+            || copy.conflict.is_some()
+            || is_damaged,
+        damage: copy.damage.unwrap_or_default(),
+    });
+    Ok(GetCopiesResponse { copies: reported.collect(), history, awaits_replacement: false })
+}
+
+/// Reads all of a damaged copy.
+type Survey<'a> = &'a dyn Fn() -> Result<Arc<Salvage>, StorageError>;
+
+/// Returns this node's copies, best first. If its replica has failed with `damage`, `run` gets the
+/// survey that decides whether that must be salvaged. Blocks.
+pub(super) fn local_copies(
+    node: &Node,
+    group: GroupId,
+    damage: Option<String>,
+    run: impl FnOnce(Survey<'_>) -> Result<Arc<Salvage>, StorageError>,
+) -> Result<Vec<ReplicaCopy>, StorageError> {
+    let engine = node.engine();
+    let mut copies = engine.copies(group)?;
+    let Some((why, context)) = damage.zip(salvage_context(node, group)) else { return Ok(copies) };
+    let in_place = copies.iter().position(|copy| copy.set_aside.is_none());
+    let is_readable = in_place.is_some_and(|at| copies[at].damage.is_none());
+    // After a restore that is true of every replica, and reading them all would take too long.
+    if is_readable && engine.journal_record(group).is_ok_and(|saved| saved.is_incomplete()) {
+        return Ok(copies);
+    }
+    let salvage = match run(&|| engine.survey(&context).map(Arc::new)) {
+        Ok(salvage) if is_readable && !salvage.needs_rewrite() => return Ok(copies),
+        Ok(salvage) => salvage,
+        Err(error @ StorageError::Io { .. }) => return Err(error),
+        Err(error) => {
+            tracing::warn!(group, %error, "a damaged replica cannot be salvaged");
+            return Ok(copies);
+        }
+    };
+    copies.retain(|copy| copy.set_aside.is_some());
+    copies.insert(0, ReplicaCopy::salvageable(why, salvage));
+    copies.sort_by_key(|copy| std::cmp::Reverse(copy.rank()));
+    Ok(copies)
+}
+
+/// Returns `None` if this node's metadata does not have the group.
+fn salvage_context(node: &Node, group: GroupId) -> Option<SalvageContext> {
+    let context = SalvageContext { group, node: node.id(), ..SalvageContext::default() };
+    if group == METADATA_GROUP {
+        let founding = node.inner.membership.bootstrapper.promises.get();
+        let founding = founding.filter(|it| it.cluster_id == node.inner.membership.cluster_id());
+        let bootstrap = founding.map(|it| Metadata::bootstrapped(&it).to_image().encode_to_vec());
+        return Some(SalvageContext { bootstrap: bootstrap.map(Into::into), ..context });
+    }
+    let metadata = node.metadata();
+    let (topic, partition, _) = metadata.topics.locate(group)?;
+    let queues_from_end = queues_from_end(&metadata, &topic.id, partition);
+    Some(SalvageContext { topic_id: topic.id.clone(), partition, queues_from_end, ..context })
+}
+
+/// Returns the IDs of the queues that were created at the end of a partition's log.
+pub(super) fn queues_from_end(metadata: &Metadata, topic_id: &str, partition: u32) -> Vec<u64> {
+    let queues = metadata.queues.of_topic(topic_id).iter();
+    queues.filter(|queue| queue.start_in(partition) == QueueStart::Latest).map(|it| it.id).collect()
+}

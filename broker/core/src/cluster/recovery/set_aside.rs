@@ -1,0 +1,147 @@
+//! Lists and reads the copies that were set aside on any node, so that an operator can publish the
+//! events that a recovery has given up.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use highwater_wire::internal::inspect_set_aside_request::Request;
+use highwater_wire::internal::{InspectSetAsideRequest, InspectSetAsideResponse};
+use highwater_wire::v1;
+
+use crate::cluster::metadata::Metadata;
+use crate::cluster::node::Node;
+use crate::cluster::{METADATA_GROUP, NodeId};
+use crate::error::BrokerError;
+use crate::replica::RetiredCopy;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The copies that no longer serve, as one node reaches them.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct SetAsideCopies<'a>(pub &'a Node);
+
+impl SetAsideCopies<'_> {
+    /// Lists the copies on all nodes that respond.
+    pub async fn list(self, request: v1::ListSetAsideRequest) -> v1::ListSetAsideResponse {
+        let mut nodes: Vec<NodeId> =
+            self.0.other_nodes().into_keys().chain([self.0.id()]).collect();
+        nodes.sort_unstable();
+        let calls = nodes.iter().map(|node| self.call(*node, Request::List(request.clone())));
+        let mut listed = v1::ListSetAsideResponse::default();
+        for (node, response) in nodes.iter().zip(join_all(calls).await) {
+            match response {
+                Ok(response) => listed.copies.extend(response.copies),
+                Err(_) => listed.silent_node_ids.push(*node),
+            }
+        }
+        listed
+    }
+
+    /// Reads part of a copy on any node.
+    pub async fn read(
+        self,
+        request: v1::ReadSetAsideRequest,
+    ) -> Result<v1::ReadSetAsideResponse, BrokerError> {
+        Ok(self.call(request.node_id, Request::Read(request)).await?.read.unwrap_or_default())
+    }
+
+    async fn call(
+        self,
+        node: NodeId,
+        request: Request,
+    ) -> Result<InspectSetAsideResponse, BrokerError> {
+        let request = InspectSetAsideRequest { request: Some(request) };
+        if node == self.0.id() {
+            return self.inspect(request).await;
+        }
+        let unavailable = |why: String| BrokerError::NotReady { why: format!("node {node} {why}") };
+        let Some(address) = self.0.other_nodes().remove(&node) else {
+            let why = format!("node {node} is not in the cluster");
+            return Err(BrokerError::InvalidArgument { field: "node_id".into(), why });
+        };
+        if !self.0.is_alive(node) {
+            return Err(unavailable("is not alive".into()));
+        }
+        let response = self.0.inner.deps.calls.inspect_set_aside(&address, request);
+        match tokio::time::timeout(RESPONSE_TIMEOUT, response).await {
+            Ok(response) => response.map_err(|error| unavailable(format!("has failed: {error}"))),
+            Err(_) => Err(unavailable("did not respond".into())),
+        }
+    }
+
+    /// Handles `NodeService.InspectSetAside`.
+    pub async fn inspect(
+        self,
+        request: InspectSetAsideRequest,
+    ) -> Result<InspectSetAsideResponse, BrokerError> {
+        let node = self.0.clone();
+        self.0.run_blocking(move || inspect(&node, request.request)).await
+    }
+}
+
+/// Blocks.
+fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideResponse, BrokerError> {
+    let (engine, metadata) = (node.engine(), node.metadata());
+    // These are about to be set aside.
+    let is_retired = |group| {
+        engine.conflict_of(group).is_some()
+            || (metadata.id_floor > 0
+                && matches!(node.has_abandoned_replica(&metadata, group), Ok(true)))
+    };
+    let failed = |error: highwater_storage::StorageError| BrokerError::Internal(error.to_string());
+    let mut copies = engine.retired_copies(is_retired).map_err(failed)?;
+    copies.retain(|copy| copy.state.group_id != METADATA_GROUP);
+    let mut response = InspectSetAsideResponse::default();
+    match request {
+        Some(Request::List(v1::ListSetAsideRequest { topic, .. })) => {
+            let is_wanted = |copy: &&RetiredCopy| {
+                let known = metadata.topics.locate(copy.state.group_id);
+                topic.is_empty()
+                    || topic == copy.state.topic_id
+                    || known.is_some_and(|(known, ..)| known.name == topic)
+            };
+            let wanted = copies.iter().filter(is_wanted);
+            response.copies = wanted.map(|copy| describe(node, &metadata, copy)).collect();
+        }
+        Some(Request::Read(v1::ReadSetAsideRequest { directory, offset, .. })) => {
+            // The client's text never becomes a path.
+            let copy = copies.iter().find(|copy| copy.directory == directory);
+            let copy = copy.ok_or_else(|| BrokerError::InvalidArgument {
+                field: "directory".into(),
+                why: format!("node {} has no such copy; it may have been moved", node.id()),
+            })?;
+            let from = u64::try_from(offset).unwrap_or(0);
+            let (batches, next_offset) = engine.read_retired(copy, from).map_err(failed)?;
+            let page = response.read.insert(v1::ReadSetAsideResponse::default());
+            (page.batches, page.next_offset) = (batches, next_offset.map(u64::cast_signed));
+        }
+        None => {}
+    }
+    Ok(response)
+}
+
+/// Blocks.
+fn describe(node: &Node, metadata: &Metadata, copy: &RetiredCopy) -> v1::SetAsideCopy {
+    let (state, end) = (&copy.state, node.engine().end_of(copy));
+    let mut described = v1::SetAsideCopy::default();
+    (described.node_id, described.directory) = (node.id(), copy.directory.clone());
+    (described.topic_id, described.partition) = (state.topic_id.clone(), state.partition);
+    let known = metadata.topics.locate(state.group_id);
+    let known = known.filter(|(topic, ..)| state.topic_id.is_empty() || topic.id == state.topic_id);
+    let lost_offset = match known {
+        None => Some(state.log_start_offset),
+        Some((topic, partition, _)) => {
+            (described.topic, described.topic_id) = (topic.name.clone(), topic.id.clone());
+            described.partition = partition;
+            let history = &metadata.log_history;
+            let truncated =
+                end.and_then(|(epoch, _)| history.truncated_since(state.group_id, epoch));
+            state.conflict.map(|conflict| conflict.offset).or(truncated)
+        }
+    };
+    let has_events = |offset: &u64| end.is_none_or(|(_, end_offset)| *offset < end_offset);
+    described.lost_offset = lost_offset.filter(has_events).map(u64::cast_signed);
+    described.end_offset = end.map(|(_, end_offset)| end_offset.cast_signed());
+    described
+}

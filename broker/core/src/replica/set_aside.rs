@@ -1,0 +1,144 @@
+//! Lists and reads the copies that no longer serve: those that were set aside, and those that
+//! conflict with their group. It modifies none of them.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_storage::{DamagedCompacted, DamagedLog, Log, Piece, StorageError, StoredEntry};
+use highwater_wire::batch::BatchHeader;
+use highwater_wire::internal::ReplicaState;
+
+use super::engine::Engine;
+use super::envelope::EntryKind;
+use super::files::checkpoint::ReplicaFiles;
+use super::files::directories::{SET_ASIDE, unless_corrupt};
+use super::files::staging::io;
+use super::state::marker::Outcome;
+use super::state::marker_entry::MarkerEntry;
+
+/// Bytes of batches per read.
+const PAGE_BYTES: usize = 2 << 20;
+
+/// A copy of a partition that no longer serves.
+#[derive(Debug)]
+pub(crate) struct RetiredCopy {
+    /// Relative to the data directory.
+    pub(crate) directory: String,
+    /// Empty apart from the group's ID, if the `replica` file is damaged.
+    pub(crate) state: ReplicaState,
+}
+
+/// Batches of a copy, and the offset at which to continue if there are more.
+pub(crate) type Page = (Vec<Bytes>, Option<u64>);
+
+impl Engine {
+    /// Lists the copies that were set aside, and the replicas for which `is_retired` holds. Blocks.
+    pub(crate) fn retired_copies(
+        &self,
+        is_retired: impl Fn(u64) -> bool,
+    ) -> Result<Vec<RetiredCopy>, StorageError> {
+        let parent = self.inner.config.dir.join(SET_ASIDE);
+        let names = self.disk().list(&parent).map_err(io("list", &parent))?;
+        let set_aside = names.iter().filter_map(|name| {
+            Some((name.split_once('-')?.0.parse().ok()?, format!("{SET_ASIDE}/{name}")))
+        });
+        let in_place = self.groups_on_disk()?.into_iter().filter(|group| is_retired(*group));
+        let in_place = in_place.map(|group| (group, format!("groups/{group}")));
+        let mut copies = Vec::new();
+        for (group_id, directory) in set_aside.chain(in_place) {
+            let dir = self.inner.config.dir.join(&directory);
+            let state =
+                unless_corrupt(ReplicaFiles::new(Arc::clone(self.disk()), &dir).load_state())?;
+            let mut state = state.unwrap_or(ReplicaState { group_id, ..ReplicaState::default() });
+            if dir == self.group_dir(group_id) {
+                state.conflict = self.conflict_of(group_id).or(state.conflict);
+            }
+            copies.push(RetiredCopy { directory, state });
+        }
+        Ok(copies)
+    }
+
+    /// Returns the leader epoch and the offset at which a copy ends, unless it is damaged. Blocks.
+    pub(crate) fn end_of(&self, copy: &RetiredCopy) -> Option<(u64, u64)> {
+        let end =
+            Log::peek_end(&**self.disk(), &self.inner.config.dir.join(&copy.directory)).ok()?;
+        Some((end.prev_term, end.next_offset))
+    }
+
+    /// Reads a copy's committed batches that end after offset `from`. Blocks.
+    pub(crate) fn read_retired(&self, copy: &RetiredCopy, from: u64) -> Result<Page, StorageError> {
+        let dir: &Path = &self.inner.config.dir.join(&copy.directory);
+        let mut page =
+            PageReader { from: from.max(copy.state.log_start_offset), ..PageReader::default() };
+        let named = ReplicaFiles::new(Arc::clone(self.disk()), dir).named_logs()?;
+        let mut log = DamagedLog::open(Arc::clone(self.disk()), dir, &named)?;
+        let Some(start) = log.start() else { return Ok(page.finish()) };
+        if page.from < start.next_offset {
+            let mut compacted = DamagedCompacted::open(Arc::clone(self.disk()), dir, Some(start))?;
+            compacted.skip_to(page.from);
+            compacted.walk(start, &mut |piece| Ok(page.visit(piece, true)))?;
+        }
+        log.skip_to(page.from);
+        if let Some(start) = log.start().filter(|_| !page.is_done()) {
+            log.walk(start, &mut |piece| Ok(page.visit(piece, false)))?;
+        }
+        Ok(page.finish())
+    }
+}
+
+/// Collects a page, and then reads on until its transactions are decided.
+#[derive(Default)]
+struct PageReader {
+    from: u64,
+    bytes: usize,
+    /// By base offset.
+    committed: BTreeMap<u64, Bytes>,
+    /// The batches without a marker so far, by producer.
+    undecided: BTreeMap<i64, Vec<(u64, Bytes)>>,
+    /// Set once the page is full.
+    next_offset: Option<u64>,
+}
+
+impl PageReader {
+    /// Compaction has removed all aborted batches from entries that are `compacted`.
+    fn visit(&mut self, piece: Piece, is_compacted: bool) -> ControlFlow<()> {
+        let Piece::Entry(entry) = piece else { return ControlFlow::Continue(()) };
+        if let Ok(Some(MarkerEntry { marker, first_offset, .. })) = MarkerEntry::of(&entry) {
+            let batches = self.undecided.remove(&marker.producer.id).unwrap_or_default();
+            let first_offset = first_offset.filter(|_| marker.outcome == Outcome::Commit);
+            let is_committed =
+                |(offset, _): &(u64, Bytes)| first_offset.is_some_and(|it| it <= *offset);
+            self.committed.extend(batches.into_iter().filter(is_committed));
+        } else if entry.meta.kind == EntryKind::Batch as u8 && entry.end_offset() > self.from {
+            self.add(entry, is_compacted);
+        }
+        if self.is_done() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn add(&mut self, StoredEntry { base_offset, payload, .. }: StoredEntry, is_compacted: bool) {
+        if self.bytes > 0 && self.bytes + payload.len() > PAGE_BYTES {
+            self.next_offset.get_or_insert(base_offset);
+        }
+        if self.next_offset.is_some() {
+            return;
+        }
+        self.bytes += payload.len();
+        match BatchHeader::read(&payload) {
+            Ok(header) if header.is_transactional() && !is_compacted => {
+                self.undecided.entry(header.producer_id).or_default().push((base_offset, payload));
+            }
+            _ => _ = self.committed.insert(base_offset, payload),
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.next_offset.is_some() && self.undecided.is_empty()
+    }
+
+    fn finish(self) -> Page {
+        (self.committed.into_values().collect(), self.next_offset)
+    }
+}

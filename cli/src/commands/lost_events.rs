@@ -1,0 +1,139 @@
+//! `cluster lost-events`: lists the copies that were set aside, and prints the events that their
+//! partitions lack, in the form that `produce` accepts.
+
+use std::io::{self, BufWriter, Write};
+
+use highwater_client::{Admin, SetAsideCopy, escape};
+use serde::Serialize;
+
+use super::Session;
+use crate::args::LostEvents;
+use crate::failure::{Exit, Failure};
+use crate::output::{self, count, list, notice, quiet_on_broken_pipe, table};
+use crate::views::RecordView;
+
+#[derive(Debug, Serialize)]
+struct CopyView<'a> {
+    topic: Option<&'a str>,
+    topic_id: &'a str,
+    partition: u32,
+    node: u64,
+    directory: &'a str,
+    lost_offset: Option<i64>,
+    end_offset: Option<i64>,
+}
+
+impl<'a> From<&'a SetAsideCopy> for CopyView<'a> {
+    fn from(copy: &'a SetAsideCopy) -> Self {
+        Self {
+            topic: copy.topic.as_deref(),
+            topic_id: &copy.topic_id,
+            partition: copy.partition,
+            node: copy.node,
+            directory: &copy.directory,
+            lost_offset: copy.lost_offset,
+            end_offset: copy.end_offset,
+        }
+    }
+}
+
+pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    // The client limits these calls, which can take longer than the session's timeout.
+    let listed = admin.set_aside_copies(args.topic.as_deref().unwrap_or_default()).await;
+    let listed = listed.map_err(|error| Failure::from(error).context("listing the copies"))?;
+    let is_selected = |copy: &SetAsideCopy| {
+        args.partition.is_none_or(|partition| partition == copy.partition)
+            && args.node.is_none_or(|node| node == copy.node)
+            && args.directory.as_ref().is_none_or(|directory| *directory == copy.directory)
+    };
+    let mut copies: Vec<SetAsideCopy> = listed.copies.into_iter().filter(is_selected).collect();
+    copies.sort_by(|a, b| (name(a), a.partition).cmp(&(name(b), b.partition)));
+    let mut silent = listed.silent_nodes;
+    silent.retain(|silent| args.node.is_none_or(|node| node == *silent));
+    if !silent.is_empty() {
+        notice(&format!("warning: node {} did not respond, and may have copies", list(&silent)));
+    }
+    if args.partition.is_none() {
+        let views: Vec<CopyView<'_>> = copies.iter().map(Into::into).collect();
+        return output::show(session.format(), &views, |_| copy_table(&copies));
+    }
+    let (copy, offset) = choose(&copies, args.offset)?;
+    print_events(&admin, copy, offset).await
+}
+
+/// Returns the topic's name, or its ID if the cluster no longer knows it.
+fn name(copy: &SetAsideCopy) -> &str {
+    copy.topic.as_deref().unwrap_or(&copy.topic_id)
+}
+
+fn copy_table(copies: &[SetAsideCopy]) -> String {
+    if copies.is_empty() {
+        return "found no copy that was set aside\n".to_owned();
+    }
+    let rows = copies.iter().map(|copy| {
+        let lost = match (copy.lost_offset, copy.end_offset) {
+            (Some(start), Some(end)) => format!("{start} to {}", end - 1),
+            (Some(start), None) => format!("from {start}"),
+            (None, Some(_)) => "none".to_owned(),
+            (None, None) => "unknown: the copy is damaged".to_owned(),
+        };
+        let (partition, node) = (copy.partition.to_string(), copy.node.to_string());
+        [name(copy).to_owned(), partition, node, copy.directory.clone(), lost]
+    });
+    table(&["topic", "partition", "node", "directory", "lost offsets"], rows)
+}
+
+/// Returns the copy to read among those of one partition, and the offset to start at.
+fn choose(copies: &[SetAsideCopy], offset: Option<i64>) -> Result<(&SetAsideCopy, i64), Failure> {
+    let start = |copy: &SetAsideCopy| offset.or(copy.lost_offset);
+    let candidates: Vec<_> = copies.iter().filter_map(|copy| Some((copy, start(copy)?))).collect();
+    let Some(&(longest, offset)) = candidates.iter().max_by_key(|(copy, _)| copy.end_offset) else {
+        return Err(match copies {
+            [] => Failure::new(Exit::NotFound, "found no such copy")
+                .hint("'broker-cli cluster lost-events' lists all of them"),
+            _ => Failure::new(
+                Exit::NotFound,
+                "no copy is known to have events that the partition lacks",
+            )
+            .hint("--offset prints a copy's events from any offset"),
+        });
+    };
+    // The replicas that one recovery has set aside differ only in their length.
+    let is_covered = |(copy, _): &(&SetAsideCopy, i64)| {
+        *copy == longest || (copy.node != longest.node && copy.lost_offset == longest.lost_offset)
+    };
+    if !candidates.iter().all(is_covered) {
+        let names =
+            candidates.iter().map(|(it, _)| format!("{} on node {}", it.directory, it.node));
+        let message =
+            format!("several copies may have other events: {}", list(&Vec::from_iter(names)));
+        return Err(Failure::usage(message).hint("select one with --node and --directory"));
+    }
+    Ok((longest, offset))
+}
+
+async fn print_events(admin: &Admin, copy: &SetAsideCopy, from: i64) -> Result<(), Failure> {
+    let source = format!("{} on node {}", copy.directory, copy.node);
+    let (topic, context) = (name(copy).into(), format!("reading {source}"));
+    let mut out = BufWriter::new(io::stdout());
+    let (mut next, mut printed) = (Some(from), 0_u64);
+    while let Some(offset) = next {
+        let page = admin.read_set_aside(copy, offset).await;
+        let batches;
+        (batches, next) = page.map_err(|error| Failure::from(error).context(&context))?;
+        for batch in batches {
+            let events = batch.events(&topic, copy.partition);
+            let events = events.map_err(|why| Failure::error(why).context(&context))?;
+            for event in events.iter().filter(|event| event.offset >= from) {
+                let json =
+                    serde_json::to_string(&RecordView::from(event)).map_err(io::Error::from)?;
+                quiet_on_broken_pipe(writeln!(out, "{}", escape::line(&json)))?;
+                printed += 1;
+            }
+        }
+        quiet_on_broken_pipe(out.flush())?;
+    }
+    notice(&format!("printed {} from offset {from} of {source}", count(printed, "event")));
+    Ok(())
+}

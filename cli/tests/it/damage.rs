@@ -1,0 +1,161 @@
+//! The ways out of damage and conflicts: `cluster recover`, `cluster lost-events`, and the uploader's
+//! refusal to delete what its log lacks. `scripts/damage` tries every kind of file.
+
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use highwater_remote::MemoryStore;
+use highwater_testing::until;
+use serde_json::{Value, json};
+
+use crate::cluster::produce;
+use crate::recover::{copy_dir, start_with};
+use crate::{cli, stderr, stdout, tiered};
+
+struct Nodes {
+    runtime: tokio::runtime::Runtime,
+    cluster: highwater_testing::Cluster,
+    data_dirs: Vec<PathBuf>,
+    dir: tempfile::TempDir,
+}
+
+impl Nodes {
+    fn start(nodes: usize, store: &MemoryStore) -> Self {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (cluster, data_dirs) = runtime.block_on(start_with(nodes, tiered::with_store(store)));
+        Self { runtime, cluster, data_dirs, dir: tempfile::tempdir().unwrap() }
+    }
+
+    fn with_arguments<T>(&self, line: &str, run: impl FnOnce(&Path, &[&str]) -> T) -> T {
+        let servers = self.cluster.servers();
+        let options = ["--server", &servers, "--timeout", "60s", "--yes"];
+        run(self.dir.path(), &Vec::from_iter(options.into_iter().chain(line.split(' '))))
+    }
+
+    fn run(&self, line: &str) -> Output {
+        self.with_arguments(line, cli)
+    }
+
+    fn run_ok(&self, line: &str) -> String {
+        let output = self.run(line);
+        assert!(output.status.success(), "{line}: {output:?}");
+        stdout(&output)
+    }
+
+    fn produce(&self, line: &str, input: &str) {
+        let output = self.with_arguments(line, |dir, all| produce(dir, all, input.as_bytes()));
+        assert!(output.status.success(), "{line}: {output:?}");
+    }
+
+    fn until_output(&self, line: &str, text: &str) {
+        self.runtime.block_on(until(text, || async { stdout(&self.run(line)).contains(text) }));
+    }
+
+    fn kill(&self, indexes: &[usize]) {
+        indexes.iter().for_each(|index| self.runtime.block_on(self.cluster.kill(*index)));
+    }
+
+    /// Starts nodes, and calls `meanwhile`, which they may need to become ready.
+    fn restart(&self, indexes: &[usize], meanwhile: impl FnOnce()) {
+        std::thread::scope(|scope| {
+            for index in indexes {
+                scope.spawn(|| self.runtime.block_on(self.cluster.start_node(*index)));
+            }
+            meanwhile();
+        });
+    }
+}
+
+#[test]
+fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
+    let nodes = Nodes::start(1, &MemoryStore::new());
+    nodes.run_ok("topic create orders -p1");
+    ["first\n", "damaged\n", "third\n"].iter().for_each(|it| nodes.produce("produce orders", it));
+    // A start empties the append journal, which would otherwise repair the segment.
+    nodes.kill(&[0]);
+    nodes.restart(&[0], || ());
+    nodes.kill(&[0]);
+    let entries = std::fs::read_dir(nodes.data_dirs[0].join("groups/1")).unwrap();
+    let mut paths = entries.map(|entry| entry.unwrap().path());
+    let segment = paths.find(|path| path.extension().is_some_and(|it| it == "log")).unwrap();
+    let mut bytes = std::fs::read(&segment).unwrap();
+    let at = bytes.windows(7).position(|window| window == b"damaged").unwrap();
+    bytes[at] ^= 1;
+    std::fs::write(&segment, bytes).unwrap();
+
+    nodes.restart(&[0], || {
+        nodes.until_output("cluster health", "broker-cli cluster recover --all");
+        let recovered: Value =
+            serde_json::from_str(&nodes.run_ok("cluster recover --all -o json")).unwrap();
+        assert_eq!(recovered[0]["lost_offsets"], json!([{"start": 1, "end": 2}]));
+    });
+    assert_eq!(nodes.run_ok("cluster health --wait"), "healthy\n");
+    nodes.produce("produce orders", "fourth\n");
+    let read = nodes.run("consume orders -f %o:%v,");
+    assert_eq!(stdout(&read), "0:first,2:third,3:fourth,");
+    assert!(stderr(&read).contains("has lost the event at offset 1"), "{read:?}");
+}
+
+#[test]
+fn both_sides_of_a_conflict_end_up_in_the_topic() {
+    let nodes = Nodes::start(3, &MemoryStore::new());
+    nodes.run_ok("topic create orders -p1");
+    nodes.produce("produce orders", "common\n");
+    nodes.run_ok("cluster health --wait");
+    // Node 1 never learns of what node 3 does after its snapshot.
+    nodes.kill(&[0, 2]);
+    let snapshot = nodes.dir.path().join("snapshot");
+    copy_dir(&nodes.data_dirs[2], &snapshot);
+    nodes.restart(&[2], || nodes.produce("produce orders", "paid\n"));
+    // An election makes a replica store its commit index.
+    for node in [3, 2, 3] {
+        nodes.run_ok(&format!("cluster transfer-leader orders -p0 --to {node}"));
+    }
+    nodes.kill(&[1, 2]);
+    copy_dir(&snapshot, &nodes.data_dirs[2]);
+    nodes.restart(&[0, 2], || nodes.produce("produce orders", "other\n"));
+
+    nodes.restart(&[1], || {
+        nodes.until_output("cluster health", "cluster recover --all");
+        nodes.runtime.block_on(until("the recovery", || async {
+            nodes.run("cluster recover --all");
+            nodes.run("cluster health").status.success()
+        }));
+    });
+    nodes.run_ok("cluster health --wait");
+    let lost = nodes.run_ok("cluster lost-events orders -p0");
+    nodes.produce("produce orders --input json", &lost);
+    let mut events: Vec<String> = nodes.run_ok("consume orders").lines().map(Into::into).collect();
+    events.sort();
+    assert_eq!(events, ["common", "other", "paid"]);
+}
+
+#[test]
+fn a_restored_node_deletes_no_newer_upload_and_can_continue_from_it() {
+    let store = MemoryStore::new();
+    let nodes = Nodes::start(1, &store);
+    nodes.run_ok("topic create orders -p1 -cremote.storage.enable=true");
+    let publish = |event: &str, end: u64| {
+        nodes.produce("produce orders", event);
+        nodes.until_output("remote status -o json", &format!("\"pending_start_offset\":{end}"));
+    };
+    publish("old\n", 1);
+    let snapshot = nodes.dir.path().join("snapshot");
+    let claims = || store.keys().into_iter().filter(|key| key.contains("/.owner/"));
+    nodes.kill(&[0]);
+    copy_dir(&nodes.data_dirs[0], &snapshot);
+    let saved: Vec<_> = claims().map(|key| (store.object(&key).unwrap(), key)).collect();
+    nodes.restart(&[0], || publish("paid\n", 2));
+    nodes.kill(&[0]);
+    // After a snapshot of a running node, no later claim shows that it is a copy.
+    claims().for_each(|key| _ = store.remove(&key));
+    saved.into_iter().for_each(|(bytes, key)| _ = store.insert(&key, bytes));
+    copy_dir(&snapshot, &nodes.data_dirs[0]);
+    nodes.restart(&[0], || ());
+
+    nodes.until_output("remote status", "--prefer-uploads");
+    assert_eq!(nodes.run("cluster recover --all").status.code(), Some(1));
+    nodes.run_ok("cluster recover --all --prefer-uploads");
+    publish("new\n", 3);
+    assert_eq!(nodes.run_ok("consume orders"), "old\npaid\nnew\n");
+}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_transport::any_message::AnyMessage;
 use highwater_wire::batch::{
-    BatchBuilder, BatchHeader, BatchLimits, BatchView, Compression, HEADER_BYTES,
+    BatchBuilder, BatchHeader, BatchLimits, BatchView, Compression, HEADER_BYTES, is_loss,
     without_transaction,
 };
 use highwater_wire::isolation::Isolation;
@@ -84,6 +84,11 @@ impl StoredBatch {
     /// Returns the number of records. After compaction, it may be less than the number of offsets.
     pub fn record_count(&self) -> u64 {
         u64::try_from(self.0.header().record_count).unwrap_or_default()
+    }
+
+    /// Whether the batch has no records, and stands for events that were lost to damage.
+    pub fn is_loss(&self) -> bool {
+        is_loss(self.bytes())
     }
 
     /// Returns the batch's base offset.

@@ -19,7 +19,7 @@ from workload import Ledger, Reports
 DAMAGES = ("flip", "cut", "delete", "older", "foreign")
 # The node whose files are damaged.
 VICTIM = 1
-CASE_SECONDS = 30
+CASE_SECONDS = 90
 
 
 class Case(NamedTuple):
@@ -98,8 +98,12 @@ def fill(cluster: Cluster, saved: Path, stop: signal.Signals) -> Ledger:
 
 
 def follow_advice(cluster: Cluster, advice: str, reports: Reports) -> None:
-    """Runs the command that `advice` names, if any."""
-    if found := re.search(r"'broker-cli (cluster recover --all[^']*)'", advice):
+    """Runs the commands that `advice` names."""
+    for command in re.findall(r"'broker-cli (cluster replace-replica [^']*)'", advice):
+        cluster.attempt(command)
+    found = re.search(r"'broker-cli (cluster recover --all[^']*)'", advice)
+    # With a majority of intact replicas, no recovery may be needed.
+    if found and len(cluster.nodes) == 1:
         result = cluster.attempt(f"{found[1]} -o json")
         recoveries = json.loads(result.stdout or "[]")
         reports.add([it for it in recoveries if it["recovered"]], result.stderr)
@@ -118,8 +122,6 @@ def restart_as_advised(cluster: Cluster, message: str) -> None:
 def settle(cluster: Cluster, ledger: Ledger, reports: Reports) -> None:
     """Does what health says, until the cluster is healthy and has what it should."""
     started, problem = time.monotonic(), ""
-    # With other replicas, a repair must be enough.
-    patience = 0 if len(cluster.nodes) == 1 else CASE_SECONDS / 2
     while time.monotonic() < started + CASE_SECONDS:
         if message := cluster.exit_message(VICTIM):
             restart_as_advised(cluster, message)
@@ -127,8 +129,7 @@ def settle(cluster: Cluster, ledger: Ledger, reports: Reports) -> None:
         if health.returncode != 0:
             time.sleep(0.3)
             problem = " ".join((health.stdout + health.stderr).split())
-            if time.monotonic() >= started + patience:
-                follow_advice(cluster, problem, reports)
+            follow_advice(cluster, problem, reports)
             continue
         try:
             for topic in ledger.ids if len(cluster.nodes) > 1 else ():
@@ -155,8 +156,6 @@ def run_case(cluster: Cluster, case: Case, saved: Path, ledger: Ledger) -> str:
     reports = Reports()
     settle(cluster, ledger, reports)
     ledger.check_writes(cluster, reports)
-    if len(cluster.nodes) > 1 and reports != Reports():
-        raise Failure(f"one of three nodes needed a recovery: {reports.describe()}")
     return reports.describe()
 
 

@@ -1,8 +1,11 @@
 //! `cluster lost-events`: lists the copies that were set aside, and prints the events that their
 //! partitions lack, in the form that `produce` accepts.
 
+mod compare;
+
 use std::io::{self, BufWriter, Write};
 
+use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{Admin, SetAsideCopy, escape};
 use serde::Serialize;
 
@@ -11,6 +14,8 @@ use crate::args::LostEvents;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, count, list, notice, quiet_on_broken_pipe, table};
 use crate::views::RecordView;
+
+const CONCURRENT_COMPARISONS_MAX: usize = 16;
 
 #[derive(Debug, Serialize)]
 struct CopyView<'a> {
@@ -49,6 +54,14 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     };
     let mut copies: Vec<SetAsideCopy> = listed.copies.into_iter().filter(is_selected).collect();
     copies.sort_by(|a, b| (name(a), a.partition).cmp(&(name(b), b.partition)));
+    let comparisons = stream::iter(copies.iter_mut().filter(|_| args.offset.is_none())).map(Ok);
+    let compare = comparisons.try_for_each_concurrent(CONCURRENT_COMPARISONS_MAX, async |copy| {
+        let lost = compare::lost_offset(&admin, copy).await;
+        let context = format!("comparing {} on node {}", copy.directory, copy.node);
+        copy.lost_offset = lost.map_err(|error| Failure::from(error).context(&context))?;
+        Ok::<_, Failure>(())
+    });
+    compare.await?;
     let mut silent = listed.silent_nodes;
     silent.retain(|silent| args.node.is_none_or(|node| node == *silent));
     if !silent.is_empty() {
@@ -91,7 +104,7 @@ fn choose(copies: &[SetAsideCopy], offset: Option<i64>) -> Result<(&SetAsideCopy
     let Some(&(longest, offset)) = candidates.iter().max_by_key(|(copy, _)| copy.end_offset) else {
         return Err(match copies {
             [] => Failure::new(Exit::NotFound, "found no such copy")
-                .hint("'broker-cli cluster lost-events' lists all of them"),
+                .hint("'broker-cli cluster lost-events' lists all of them; name a topic that the cluster no longer knows by its ID"),
             _ => Failure::new(
                 Exit::NotFound,
                 "no copy is known to have events that the partition lacks",

@@ -199,6 +199,9 @@ pub(crate) async fn run(
         None => (Lost::Metadata, METADATA.to_owned()),
     };
     let admin = session.connect().await?.admin();
+    if from.is_some() && !topics.is_empty() {
+        all::require_metadata(session, &admin).await?;
+    }
     // The client limits these calls, which can take longer than the session's timeout.
     let copies = admin.recover_with(lost, None, choice).await;
     let context = format!("looking for copies of {name}");

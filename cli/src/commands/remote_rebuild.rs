@@ -67,7 +67,7 @@ fn explain(error: RebuildError) -> Failure {
     let message = format!("nothing was changed: {error}");
     match error {
         RebuildError::Conflict { .. } => Failure::error(message)
-            .hint("they belong to two histories; move the objects of one out of the directory"),
+            .hint("the second is of the newest history; if a recovery has abandoned the first, move it out of the directory and try again"),
         RebuildError::Gap(offsets) => Failure::error(message)
             .hint(format!("--start-offset {} gives up all earlier events", offsets.end)),
         RebuildError::Empty(_) => Failure::new(Exit::NotFound, message).hint(

@@ -70,7 +70,9 @@ impl Nodes {
 fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     let nodes = Nodes::start(1, &MemoryStore::new());
     nodes.run_ok("topic create orders -p1");
-    ["first\n", "damaged\n", "third\n"].iter().for_each(|it| nodes.produce("produce orders", it));
+    ["first\n", "second\n", "damaged\n"].iter().for_each(|it| nodes.produce("produce orders", it));
+    let backup = format!("backup create {}", nodes.dir.path().join("backup").display());
+    nodes.run_ok(&backup);
     // A start empties the append journal, which would otherwise repair the segment.
     nodes.kill(&[0]);
     nodes.restart(&[0], || ());
@@ -87,34 +89,27 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
         nodes.until_output("cluster health", "broker-cli cluster recover --all");
         let recovered: Value =
             serde_json::from_str(&nodes.run_ok("cluster recover --all -o json")).unwrap();
-        assert_eq!(recovered[0]["lost_offsets"], json!([{"start": 1, "end": 2}]));
+        assert_eq!(recovered[0]["lost_offsets"], json!([{"start": 2, "end": 3}]));
     });
     assert_eq!(nodes.run_ok("cluster health --wait"), "healthy\n");
     nodes.produce("produce orders", "fourth\n");
     let read = nodes.run("consume orders -f %o:%v,");
-    assert_eq!(stdout(&read), "0:first,2:third,3:fourth,");
-    assert!(stderr(&read).contains("has lost the event at offset 1"), "{read:?}");
+    assert_eq!(stdout(&read), "0:first,1:second,3:fourth,");
+    assert!(stderr(&read).contains("has lost the event at offset 2"), "{read:?}");
+    assert!(stderr(&nodes.run(&backup)).contains("has lost events since its previous run"));
 }
 
-#[test]
-fn both_sides_of_a_conflict_end_up_in_the_topic() {
-    let nodes = Nodes::start(3, &MemoryStore::new());
-    nodes.run_ok("topic create orders -p1");
-    nodes.produce("produce orders", "common\n");
+/// Lets nodes 2 and 3 do one thing, and then nodes 1 and a restored 3 another. Then recovers.
+fn split_and_recover(nodes: &Nodes, first: impl FnOnce(), second: impl FnOnce()) {
     nodes.run_ok("cluster health --wait");
     // Node 1 never learns of what node 3 does after its snapshot.
     nodes.kill(&[0, 2]);
     let snapshot = nodes.dir.path().join("snapshot");
     copy_dir(&nodes.data_dirs[2], &snapshot);
-    nodes.restart(&[2], || nodes.produce("produce orders", "paid\n"));
-    // An election makes a replica store its commit index.
-    for node in [3, 2, 3] {
-        nodes.run_ok(&format!("cluster transfer-leader orders -p0 --to {node}"));
-    }
+    nodes.restart(&[2], first);
     nodes.kill(&[1, 2]);
     copy_dir(&snapshot, &nodes.data_dirs[2]);
-    nodes.restart(&[0, 2], || nodes.produce("produce orders", "other\n"));
-
+    nodes.restart(&[0, 2], second);
     nodes.restart(&[1], || {
         nodes.until_output("cluster health", "cluster recover --all");
         nodes.runtime.block_on(until("the recovery", || async {
@@ -123,11 +118,41 @@ fn both_sides_of_a_conflict_end_up_in_the_topic() {
         }));
     });
     nodes.run_ok("cluster health --wait");
+}
+
+#[test]
+fn both_sides_of_a_conflict_end_up_in_the_topic() {
+    let nodes = Nodes::start(3, &MemoryStore::new());
+    nodes.run_ok("topic create orders -p1");
+    nodes.produce("produce orders", "common\n");
+    let first = || {
+        nodes.produce("produce orders", "paid\n");
+        // An election makes a replica store its commit index.
+        for node in [3, 2, 3] {
+            nodes.run_ok(&format!("cluster transfer-leader orders -p0 --to {node}"));
+        }
+    };
+    split_and_recover(&nodes, first, || nodes.produce("produce orders", "other\nothers\n"));
     let lost = nodes.run_ok("cluster lost-events orders -p0");
     nodes.produce("produce orders --input json", &lost);
     let mut events: Vec<String> = nodes.run_ok("consume orders").lines().map(Into::into).collect();
     events.sort();
-    assert_eq!(events, ["common", "other", "paid"]);
+    assert_eq!(events, ["common", "other", "others", "paid"]);
+}
+
+#[test]
+fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
+    let nodes = Nodes::start(3, &MemoryStore::new());
+    let create = |topic: &str| {
+        nodes.runtime.block_on(until("the topic", || async {
+            nodes.run(&format!("topic create {topic} -p1 -r2 --if-not-exists")).status.success()
+        }));
+        nodes.produce(&format!("produce {topic}"), &format!("{topic}\n"));
+    };
+    split_and_recover(&nodes, || create("payroll"), || create("public"));
+    let listed = nodes.run_ok("topic list");
+    let kept = if listed.contains("payroll") { "payroll" } else { "public" };
+    assert_eq!(nodes.run_ok(&format!("consume {kept}")), format!("{kept}\n"));
 }
 
 #[test]

@@ -71,7 +71,7 @@ pub(crate) async fn start_with_dirs(nodes: usize) -> (highwater_testing::Cluster
 
 pub(crate) async fn start_with(
     nodes: usize,
-    configure: impl Fn(&mut highwater_broker::Config) + Send + Sync + 'static,
+    configure: impl Fn(&mut highwater_broker::config::Config) + Send + Sync + 'static,
 ) -> (highwater_testing::Cluster, Vec<PathBuf>) {
     let (sender, dirs) = mpsc::channel();
     let builder = highwater_testing::Cluster::builder().nodes(nodes).configure(move |config| {

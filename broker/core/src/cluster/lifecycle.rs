@@ -483,9 +483,12 @@ impl Node {
                     if runs.is_current(boot_counter)
                         && matches!(error, BrokerError::InvalidArgument { .. })
                     {
-                        return self.fail_data_dir_mismatch(&format!(
-                            "the cluster rejected this node: {error}; {FOREIGN_IDENTITY_REMEDY}"
-                        ));
+                        let mut why = format!("the cluster rejected this node: {error}");
+                        // The directory contradicts its own metadata.
+                        if self.other_nodes().is_empty() {
+                            why += &format!("; {FOREIGN_IDENTITY_REMEDY}");
+                        }
+                        return self.fail_data_dir_mismatch(&why);
                     }
                     if let Some(why) = self.foreign_directory_error(&peers) {
                         return self.fail_data_dir_mismatch(&why);
@@ -537,7 +540,7 @@ impl Node {
     /// Fails the node because the metadata group rejected this start.
     pub(super) fn fail_rejected(&self, outcome: &MetadataOutcome) {
         self.fail_data_dir_mismatch(&format!(
-            "the cluster rejected this node: {}; {FOREIGN_IDENTITY_REMEDY}",
+            "the cluster rejected this node: {}",
             outcome.message
         ));
     }

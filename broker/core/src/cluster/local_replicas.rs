@@ -27,12 +27,6 @@ use crate::replica::{Engine, Quarantine, ReplicaError, Salvage};
 const REPLACEMENT_INTERVAL_MIN: Duration = Duration::from_secs(600);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How an operator ends a quarantine that no repair is working on.
-const CONFLICT_REMEDY: &str = "'broker-cli cluster recover --all' shows both sides, and keeps one";
-const FAILURE_REMEDY: &str = "remove the cause and restart the node; otherwise run \
-    'broker-cli cluster replace-replica', or 'broker-cli cluster recover --all' if the group has no \
-    leader";
-
 /// The survey of a damaged replica, once it has been read.
 type CachedSurvey = Arc<Mutex<Option<Arc<Salvage>>>>;
 
@@ -141,24 +135,14 @@ impl LocalReplicas {
         closed.chain(open.map(|(group, _)| group)).collect()
     }
 
-    /// Returns each unusable replica with the reason, and its repair status or the remedy.
-    pub(super) fn unusable(&self) -> Vec<(GroupId, String, String)> {
+    /// Returns each unusable replica with its quarantine and its repair status.
+    pub(super) fn unusable(&self) -> Vec<(GroupId, Quarantine, String)> {
         let marked = self.out_of_service.lock();
         let closed =
             marked.iter().map(|(group, it)| (*group, it.quarantine.clone(), it.repair.clone()));
         let open = self.engine.quarantined().into_iter();
         let open = open.filter(|(group, _)| !marked.contains_key(group));
-        let open = open.map(|(group, quarantine)| (group, quarantine, String::new()));
-        let describe = |(group, Quarantine { why, is_damage }, repair): (_, _, String)| {
-            if is_damage || !repair.is_empty() {
-                (group, why, repair)
-            } else if self.engine.conflict_of(group).is_some() {
-                (group, why, CONFLICT_REMEDY.to_owned())
-            } else {
-                (group, why, FAILURE_REMEDY.to_owned())
-            }
-        };
-        closed.chain(open).map(describe).collect()
+        closed.chain(open.map(|(group, quarantine)| (group, quarantine, String::new()))).collect()
     }
 
     /// Sets a repair's first status. A retry keeps the status that says why it is needed.

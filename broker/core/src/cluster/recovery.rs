@@ -209,7 +209,9 @@ impl Node {
     #[doc(hidden)]
     pub async fn get_copies(&self, group: GroupId) -> GetCopiesResponse {
         let runs = &self.inner.runs;
-        if group != METADATA_GROUP && (runs.has_gone_back() || runs.is_restored()) {
+        if group != METADATA_GROUP
+            && (runs.has_gone_back() || runs.is_restored() || !copies::shares_metadata(self).await)
+        {
             return GetCopiesResponse { awaits_replacement: true, ..GetCopiesResponse::default() };
         }
         let node = self.clone();

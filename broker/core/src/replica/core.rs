@@ -438,7 +438,13 @@ impl Core {
         if received.is_none() && self.segments_to_fetch(&message).is_some() {
             return Err("the snapshot's compacted segments must be fetched first".into());
         }
-        let digests = self.check_message(&message).inspect_err(|_| self.advance(effects))?;
+        let digests = self.check_message(&message).inspect_err(|_| {
+            // A dispute ends after a number of ticks.
+            if self.agreement.is_in_dispute() {
+                self.wake(effects);
+            }
+            self.advance(effects);
+        })?;
         if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
             // A heartbeat response may predate the group's sleep, so only other messages wake the
             // group.

@@ -691,7 +691,7 @@ impl Engine {
         self.inner.config.dir.join("groups")
     }
 
-    pub(super) fn group_dir(&self, group: u64) -> PathBuf {
+    pub(crate) fn group_dir(&self, group: u64) -> PathBuf {
         self.groups_dir().join(group.to_string())
     }
 }

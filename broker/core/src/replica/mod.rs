@@ -66,7 +66,7 @@ pub use engine::{
 #[cfg(any(test, feature = "test-util"))]
 pub use envelope::EntryKind;
 pub use epochs::EpochEnd;
-pub(crate) use files::directories::{stored_owner, unless_corrupt};
+pub(crate) use files::directories::{intact_state, unless_corrupt};
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};

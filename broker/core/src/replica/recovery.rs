@@ -13,7 +13,7 @@ use highwater_wire::internal::{Conflict, CopyHistory, UploadsContinuation};
 use super::core::{Core, CoreConfig, Salvage, SalvageContext, check_retained, joined_key};
 use super::engine::{Engine, PartitionSettings, ReplicaError};
 use super::files::checkpoint::ReplicaFiles;
-use super::files::directories::{SET_ASIDE, unless_corrupt};
+use super::files::directories::{SET_ASIDE, intact_state, unless_corrupt};
 use super::files::staging::{STAGING_PREFIX, clear, io};
 use super::handle::PartitionHandle;
 use super::runtime::input::{Input, Queue};
@@ -112,7 +112,9 @@ impl PartitionHandle {
         *self.shared.store_conflict.lock() = offset.map(|offset| (leader_epoch, offset));
     }
 
-    fn store_conflict(&self) -> Option<u64> {
+    /// Returns what was last reported so, in this leader epoch.
+    #[doc(hidden)]
+    pub fn store_conflict(&self) -> Option<u64> {
         let (leader_epoch, offset) = (*self.shared.store_conflict.lock())?;
         (leader_epoch == self.leader_epoch()).then_some(offset)
     }
@@ -176,8 +178,27 @@ impl Engine {
     /// Surveys a replica that has failed. Blocks while it reads all of it.
     pub(crate) fn survey(&self, context: &SalvageContext) -> Result<Salvage, StorageError> {
         let saved = unless_corrupt(self.journal_record(context.group).map(Some))?;
-        let files = ReplicaFiles::new(Arc::clone(self.disk()), &self.group_dir(context.group));
+        let mut dir = self.group_dir(context.group);
+        if self.is_of_other_topic(&dir, &context.topic_id)? {
+            // Nothing in it may be used.
+            dir.push("none");
+        }
+        let files = ReplicaFiles::new(Arc::clone(self.disk()), &dir);
         Salvage::survey(&files, &saved.unwrap_or_default(), context)
+    }
+
+    /// Whether a whole directory, and not only its `replica` file, is another topic's. Two histories
+    /// of the metadata may have given the same group ID to different partitions.
+    pub(crate) fn is_of_other_topic(
+        &self,
+        dir: &Path,
+        topic_id: &str,
+    ) -> Result<bool, StorageError> {
+        if intact_state(self.disk(), dir)?.is_none_or(|state| state.topic_id == topic_id) {
+            return Ok(false);
+        }
+        let named = ReplicaFiles::new(Arc::clone(self.disk()), dir).named_logs()?;
+        Ok(named.iter().all(|identity| *identity == named[0]))
     }
 
     /// Describes one of [`Self::copies`] for a comparison with the object store. Blocks.

@@ -138,6 +138,7 @@ impl Shared {
             remote_bytes: handle.remote_pointer().map_or(0, |pointer| pointer.bytes),
             pending_age_ms: u64::try_from(pending_age.as_millis()).unwrap_or(u64::MAX),
             is_stalled: damage.is_some()
+                || handle.store_conflict().is_some()
                 || pending_age > PENDING_AGE_MAX
                 || failing > FAILING_MAX.min(self.options.timing.upload_wait_max),
             is_copy_disabled: policy.mode != Mode::Upload,

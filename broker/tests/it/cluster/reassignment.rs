@@ -99,7 +99,7 @@ async fn replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
     std::fs::remove_dir_all(nodes.group_dir(victim, group)).unwrap();
     nodes.run(victim).await;
     until("the lost replica being detected", || async {
-        nodes.checks(victim).contains("have the cluster replace the replica")
+        nodes.checks(victim).contains("is gone")
     })
     .await;
     assert!(

@@ -161,7 +161,6 @@ pub(crate) async fn run(
     dry_run: bool,
 ) -> Result<(), Failure> {
     let admin = &session.connect().await?.admin();
-    let has_leader = |cluster: &ClusterInfo| cluster.metadata_leader.is_some();
     let mut cluster = wait_for(session, admin, METADATA_LEADER_WAIT, has_leader).await?;
     // Nodes are expected to respond only if all of them have just done so.
     let mut silent_until = env::now();
@@ -180,7 +179,7 @@ pub(crate) async fn run(
         )));
     }
     let blocked = &blocked_uploads(admin, topic.as_deref()).await;
-    let (mut recoveries, unlisted) = loop {
+    let (mut recoveries, mut unlisted) = loop {
         let (lost, unlisted) = match &topic {
             Some(topic) => (candidates_in(session, admin, topic.clone(), blocked).await?, 0),
             None => candidates_in_cluster(session, admin, blocked).await?,
@@ -200,11 +199,23 @@ pub(crate) async fn run(
             wait_for_leaders(admin, &recoveries).await;
         }
     }
+    if topic.is_none() && (unlisted > 0 || recoveries.iter().any(|it| it.error.is_some())) {
+        // Replicas that were being replaced may have elected leaders meanwhile.
+        let remaining;
+        (remaining, unlisted) = candidates_in_cluster(session, admin, blocked).await?;
+        let is_down = |it: &Recovery| {
+            remaining.iter().any(|left| {
+                !left.is_available && (&left.topic, left.partition) == (&it.topic, it.partition)
+            })
+        };
+        recoveries
+            .retain(|it| it.error.is_none() || it.loss.conflict_offset.is_some() || is_down(it));
+    }
     output::show(session.format(), &recoveries, |all| recovery_table(all))?;
     let failed = recoveries.iter().filter(|it| it.error.is_some()).count();
     if failed + unlisted > 0 {
         let hint = match unlisted {
-            0 => "the command is safe to repeat",
+            0 => "the table says why; the command is safe to repeat",
             _ => "repeat the command as a user who may see all topics, including the internal ones",
         };
         let message = format!("cannot recover {}", count(failed + unlisted, "partition"));
@@ -240,9 +251,19 @@ async fn wait_for(
     }
 }
 
+/// Fails unless the metadata group has a leader, which every recovery of a partition needs.
+pub(super) async fn require_metadata(session: &Session, admin: &Admin) -> Result<(), Failure> {
+    let cluster = wait_for(session, admin, METADATA_LEADER_WAIT, has_leader).await?;
+    if has_leader(&cluster) { Ok(()) } else { Err(leaderless_metadata()) }
+}
+
+fn has_leader(cluster: &ClusterInfo) -> bool {
+    cluster.metadata_leader.is_some()
+}
+
 fn leaderless_metadata() -> Failure {
     Failure::error("nothing was done: the metadata group has no leader").hint(
-        "start all nodes; if most are lost for good, first run 'broker-cli cluster recover --metadata'",
+        "start all nodes; if most are lost for good, damaged or in conflict, first run 'broker-cli cluster recover --metadata'",
     )
 }
 
@@ -357,13 +378,17 @@ async fn candidates_in_cluster(
     admin: &Admin,
     blocked: &BTreeSet<(String, u32)>,
 ) -> Result<(Vec<Candidate>, usize), Failure> {
+    let count_leaderless = || async {
+        let health = session.with_timeout("checking the cluster's health", admin.health()).await?;
+        Ok::<_, Failure>(health.leaderless_partitions as usize)
+    };
+    let before = count_leaderless().await?;
     let topics = session.with_timeout("listing topics", admin.list_topics(true)).await?;
     let found =
         stream::iter(topics).map(|topic| candidates_in(session, admin, topic.name, blocked));
     let found: Vec<_> = found.buffered(CONCURRENT_REQUESTS_MAX).try_concat().await?;
-    let health = session.with_timeout("checking the cluster's health", admin.health()).await?;
     let listed = found.iter().filter(|it| !it.is_available).count();
-    Ok((found, (health.leaderless_partitions as usize).saturating_sub(listed)))
+    Ok((found, before.min(count_leaderless().await?).saturating_sub(listed)))
 }
 
 async fn execute(admin: &Admin, recoveries: &mut [Recovery], choice: UploadsChoice) {
@@ -401,17 +426,20 @@ fn describe(recoveries: &[Recovery]) -> Option<String> {
     };
     let mut uploads = match planned().filter(|it| it.continues_uploads).count() {
         0 => String::new(),
-        continued => format!(", and is the object store for {continued}"),
+        continued => format!(", with the object store for {continued}"),
     };
     for Recovery { topic, partition, losses, alternative, .. } in planned() {
         uploads.extend(losses.iter().map(|it| format!("; {topic}/{partition} {it}")));
         uploads.extend(alternative.iter().map(|it| format!(" ({it})")));
     }
+    let empty = match planned().filter(|it| it.end_offset == Some(0)).count() {
+        0 => String::new(),
+        empty => format!(", which is empty for {empty} of them"),
+    };
     (!topics.is_empty()).then(|| {
         format!(
-            "resets {} to the best surviving copy, which is empty for {} of them{uploads}{caveat}{}",
+            "resets {} to the best surviving copy{empty}{uploads}{caveat}{}",
             count(topics.len(), "partition"),
-            planned().filter(|it| it.end_offset == Some(0)).count(),
             describe_loss(&Vec::from_iter(silent), &topics)
         )
     })

@@ -11,11 +11,11 @@ use super::joined::JoinRecord;
 use crate::cluster::METADATA_GROUP;
 use crate::cluster::options::{NodeConfig, NodeDeps, StartError};
 use crate::cluster::saved_message::SavedMessage;
-use crate::replica::stored_owner;
+use crate::replica::intact_state;
 
-/// The remedy if a node's directory has another node's identity.
+/// The remedy if a node's directory has an identity that is not its own.
 pub(crate) const FOREIGN_IDENTITY_REMEDY: &str =
-    "if only its file `identity` is another's, move identity out of the data directory";
+    "if only its file `identity` was replaced, move identity out of the data directory";
 
 /// An error while loading or storing the node's identity.
 pub(crate) enum IdentityError {
@@ -41,7 +41,7 @@ pub(crate) fn open_identity(
     deps: &NodeDeps,
 ) -> Result<Identity, IdentityError> {
     let loaded = match Identity::load(&*deps.disk, &config.data_dir) {
-        Ok(None) => rebuild_identity(&deps.disk, &config.data_dir),
+        Ok(None) => rebuild_identity(deps, &config.data_dir),
         loaded => loaded,
     };
     let loaded = loaded.map_err(IdentityError::Storage)?;
@@ -82,10 +82,15 @@ pub(crate) fn open_identity(
 }
 
 /// Returns the identity of a member that has lost the file, from its record of joining or
-/// bootstrapping the cluster. The journal's runs continue its boot counter.
-fn rebuild_identity(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Option<Identity>, StorageError> {
+/// bootstrapping the cluster.
+fn rebuild_identity(deps: &NodeDeps, dir: &Path) -> Result<Option<Identity>, StorageError> {
+    let disk = &deps.disk;
     let metadata_dir = dir.join("groups").join(METADATA_GROUP.to_string());
-    let Some(node_id) = stored_owner(disk, &metadata_dir)? else { return Ok(None) };
+    let metadata = intact_state(disk, &metadata_dir)?.unwrap_or_default();
+    let Some(&node_id) = metadata.nodes.get(&metadata.replica_id) else { return Ok(None) };
+    // The journal's runs continue the counter, but a node without peers stores none.
+    let now_s = (deps.clock.wall_ms() / 1_000).unsigned_abs();
+    let boot_counter = if metadata.nodes.len() == 1 { now_s } else { 0 };
     let promise =
         SavedMessage::<Founding>::open(Arc::clone(disk), dir.join("founding"), bootstrap::MAGIC)?;
     let founded = promise.get().and_then(|founding| {
@@ -95,7 +100,7 @@ fn rebuild_identity(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Option<Identity>
     let joined = JoinRecord::open(Arc::clone(disk), dir)?.membership_of(node_id);
     Ok(joined.or(founded).map(|(cluster_id, incarnation)| {
         tracing::warn!(node_id, cluster_id, "the file `identity` was missing, and is restored");
-        Identity { cluster_id, node_id, incarnation, boot_counter: 0 }
+        Identity { cluster_id, node_id, incarnation, boot_counter }
     }))
 }
 

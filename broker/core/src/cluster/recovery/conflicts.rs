@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::copies::FoundCopies;
+use super::salvage::ACCESS_CHANGES;
 use super::uploads::plan::{RecoveryPlan, describe_events};
 use super::{LostGroup, recovery_error};
 use crate::cluster::node::Node;
@@ -68,7 +69,7 @@ impl Conflict {
         };
         let (node, offsets) = (other.node_id, offset..other.end_offset.unsigned_abs());
         plan.warnings.push(if lost.partition.is_none() {
-            format!("sets aside the conflicting changes on node {node}")
+            format!("sets aside the conflicting changes on node {node}: {ACCESS_CHANGES}")
         } else if offsets.is_empty() {
             format!("replaces the conflicting replica on node {node}, which has no other events")
         } else {

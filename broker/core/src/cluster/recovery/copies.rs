@@ -20,6 +20,8 @@ use crate::replica::{ReplicaCopy, Salvage, SalvageContext};
 const LIST_TIMEOUT: Duration = Duration::from_secs(4);
 /// The same for a node that sends messages. It may have to read all of a damaged copy.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The copies on the nodes that responded.
 pub(super) struct FoundCopies {
@@ -73,6 +75,21 @@ impl FoundCopies {
     }
 }
 
+/// Whether the node's metadata is the cluster's, so that a group ID means the same partition. It
+/// waits for a node that is switching to recovered metadata.
+pub(super) async fn shares_metadata(node: &Node) -> bool {
+    let is_shared = || {
+        let replica = node.replica(METADATA_GROUP);
+        replica.is_some_and(|it| it.replica_view().is_in_service) && !node.has_abandoned_metadata()
+    };
+    let wait = async {
+        while !is_shared() {
+            tokio::time::sleep(METADATA_POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(METADATA_TIMEOUT, wait).await.is_ok()
+}
+
 /// Describes this node's copies to the node that coordinates a recovery. Blocks.
 pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse, StorageError> {
     let damage = node.inner.replicas.lasting_failure(group);
@@ -83,7 +100,10 @@ pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse,
         let salvage = cached.clone().map_or_else(survey, Ok)?;
         Ok(Arc::clone(cached.insert(salvage)))
     })?;
-    let conflict_offset = copies.iter().find_map(|copy| copy.conflict).map(|it| it.offset);
+    // A recovery has already ended the conflict of a replica that is being replaced.
+    let conflict =
+        copies.iter().find_map(|copy| copy.conflict).filter(|_| !node.is_replaced(group));
+    let conflict_offset = conflict.map(|conflict| conflict.offset);
     let history = copies.first().map(|best| node.engine().history_of(group, best));
     let history = history.map(|history| CopyHistory { conflict_offset, ..history });
     let is_damaged = node.inner.replicas.damaged().contains(&group);
@@ -117,8 +137,17 @@ pub(super) fn local_copies(
     run: impl FnOnce(Survey<'_>) -> Result<Arc<Salvage>, StorageError>,
 ) -> Result<Vec<ReplicaCopy>, StorageError> {
     let engine = node.engine();
-    let mut copies = engine.copies(group)?;
-    let Some((why, context)) = damage.zip(salvage_context(node, group)) else { return Ok(copies) };
+    let Some(context) = salvage_context(node, group) else { return engine.copies(group) };
+    let (mut copies, mut damage) = (Vec::new(), damage);
+    for copy in engine.copies(group)? {
+        let dir = copy.set_aside.clone().unwrap_or_else(|| engine.group_dir(group));
+        if !engine.is_of_other_topic(&dir, &context.topic_id)? {
+            copies.push(copy);
+        } else if copy.set_aside.is_none() {
+            damage = Some(format!("{} belongs to another topic", dir.display()));
+        }
+    }
+    let Some(why) = damage else { return Ok(copies) };
     let in_place = copies.iter().position(|copy| copy.set_aside.is_none());
     let is_readable = in_place.is_some_and(|at| copies[at].damage.is_none());
     // After a restore that is true of every replica, and reading them all would take too long.

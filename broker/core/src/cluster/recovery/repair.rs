@@ -22,7 +22,7 @@ use crate::cluster::node::Node;
 use crate::cluster::out_of_service::OutOfService;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
-use crate::replica::ReplicaError;
+use crate::replica::{Quarantine, ReplicaError};
 
 /// Interval between checks for corrupt replicas.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -37,6 +37,21 @@ const REOPEN_BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// Maximum payload of one `FetchEntries` response. A larger entry is sent alone.
 const FETCH_BYTES: u64 = 2 << 20;
 const SALVAGE_REMEDY: &str = "'broker-cli cluster recover --all' keeps what is intact";
+
+/// Returns the command that ends a quarantine on which no repair works.
+fn remedy(node: &Node, group: GroupId) -> String {
+    if node.engine().conflict_of(group).is_some() {
+        return "'broker-cli cluster recover --all' shows both sides, and keeps one".to_owned();
+    }
+    let (metadata, leader) = (node.metadata(), node.leader_of(group));
+    let command = match metadata.topics.locate(group) {
+        Some((topic, partition, _)) if leader.is_some_and(|leader| node.is_alive(leader)) => {
+            format!("replace-replica {} -p {partition} --node {}", topic.name, node.id())
+        }
+        _ => "recover --all".to_owned(),
+    };
+    format!("remove the cause and restart the node, or else run 'broker-cli cluster {command}'")
+}
 
 impl Node {
     /// Repairs corrupt replicas, a few at a time, until the node stops.
@@ -188,7 +203,10 @@ impl Node {
     /// Returns the local replicas that are out of service.
     pub fn quarantined_replicas(&self) -> Vec<(GroupId, QuarantinedReplica)> {
         let node = self.id();
-        let replica = |(group, why, repair)| (group, QuarantinedReplica { node, why, repair });
+        let replica = |(group, Quarantine { why, is_damage }, repair): (_, _, String)| {
+            let repair = if is_damage || !repair.is_empty() { repair } else { remedy(self, group) };
+            (group, QuarantinedReplica { node, why, repair })
+        };
         self.inner.replicas.unusable().into_iter().map(replica).collect()
     }
 

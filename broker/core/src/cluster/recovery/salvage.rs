@@ -10,6 +10,10 @@ use super::uploads::plan::RecoveryPlan;
 /// The most ranges that a warning names.
 const RANGES_NAMED_MAX: usize = 8;
 
+/// What the loss of changes to the metadata may mean for access.
+pub(super) const ACCESS_CHANGES: &str = "authorization may be off again, or revoked users and keys \
+    valid; check 'broker-cli auth status' and 'user list' at once";
+
 /// What a salvage does.
 #[derive(Clone, Debug, Default)]
 pub struct SalvagePlan {
@@ -73,8 +77,8 @@ pub(super) fn amend_metadata(plan: &mut RecoveryPlan, survey: &SalvageSurvey) {
     };
     plan.warnings.push(if survey.lacks_tail {
         format!(
-            "loses all changes to the metadata {since}: newer topics are set aside, and users, keys \
-             and permissions are as they were then"
+            "loses all changes to the metadata {since}: newer topics are set aside, and \
+             {ACCESS_CHANGES}"
         )
     } else {
         "rewrites the damaged replica, and loses no change".to_owned()

@@ -15,7 +15,7 @@ use raft::eraftpb::{Message, MessageType};
 use super::{Core, Effects, Quarantine};
 use crate::replica::state::digests::DIGESTS_LEVEL;
 
-/// How long the replicas that differ from a new leader have to elect one of their own, in election
+/// How long the replicas that differ from a leader have to elect one of their own, in election
 /// timeouts.
 const DISPUTE_TIMEOUTS: usize = 10;
 
@@ -47,8 +47,6 @@ struct Comparison {
 struct Leader {
     replica: u64,
     term: u64,
-    /// Whether it has committed in its term, which shows that a majority agrees with it.
-    has_majority: bool,
 }
 
 /// The digests in an append message.
@@ -58,7 +56,7 @@ pub(super) struct LeaderDigests {
     terms: Vec<TermDigest>,
 }
 
-/// A conflict with leaders that have no majority yet. They may be the ones that differ, so this
+/// A conflict with some leaders. They may be the ones that differ from the majority, so this
 /// replica ignores them, and stays available for another election.
 #[derive(Debug)]
 struct Dispute {
@@ -184,8 +182,7 @@ impl Core {
         if let Some(dispute) = &mut self.agreement.dispute {
             dispute.ticks_left = dispute.ticks_left.saturating_sub(1);
             if dispute.ticks_left == 0 {
-                let conflict = dispute.conflict;
-                self.quarantine_in_conflict(conflict);
+                self.end_dispute_in_quarantine();
             }
         }
         if !self.is_leader() {
@@ -224,9 +221,7 @@ impl Core {
         }
         let request = DigestRequest::decode(&message.context[..])
             .map_err(|error| format!("the digests cannot be decoded: {error}"))?;
-        // An older release sends no digests.
-        let has_majority = request.terms.last().is_none_or(|it| message.commit >= it.first_index);
-        let leader = Leader { replica: message.from, term: message.term, has_majority };
+        let leader = Leader { replica: message.from, term: message.term };
         let foreign = Some(request.foreign_index).filter(|index| *index > 0);
         let evidence =
             [self.first_difference(&request.terms), replaced.map(|it| it.index), foreign];
@@ -242,7 +237,7 @@ impl Core {
         message: &Message,
         snapshot: &ReplicaCheckpoint,
     ) -> Result<(), String> {
-        let leader = Leader { replica: message.from, term: message.term, has_majority: false };
+        let leader = Leader { replica: message.from, term: message.term };
         match self.first_difference(&snapshot.digests) {
             Some(index) if message.term >= self.raw.raft.term => {
                 Err(self.found_conflict(leader, index))
@@ -277,7 +272,8 @@ impl Core {
     #[cold]
     pub(super) fn found_offset_conflict(&mut self, index: u64) {
         let (replica, term) = (self.raw.raft.leader_id, self.raw.raft.term);
-        self.found_conflict(Leader { replica, term, has_majority: true }, index);
+        self.found_conflict(Leader { replica, term }, index);
+        self.end_dispute_in_quarantine();
     }
 
     /// Handles a difference from `leader` at `index`, and returns its description.
@@ -293,9 +289,6 @@ impl Core {
         let ticks_left = DISPUTE_TIMEOUTS * self.election_ticks;
         let new = || Box::new(Dispute { conflict, leaders: BTreeSet::new(), ticks_left });
         self.agreement.dispute.get_or_insert_with(new).leaders.insert(leader.replica);
-        if leader.has_majority {
-            self.quarantine_in_conflict(conflict);
-        }
         quarantine_for(&conflict, self.has_state_machine()).why
     }
 
@@ -313,10 +306,9 @@ impl Core {
         }
     }
 
-    fn quarantine_in_conflict(&mut self, conflict: Conflict) {
-        if self.quarantined.is_some() {
-            return;
-        }
+    fn end_dispute_in_quarantine(&mut self) {
+        let dispute = self.agreement.dispute.as_ref().filter(|_| self.quarantined.is_none());
+        let Some(conflict) = dispute.map(|dispute| dispute.conflict) else { return };
         self.state.conflict = Some(conflict);
         // The leader's digests will forget the term that shows the conflict.
         if self.feature_level >= DIGESTS_LEVEL

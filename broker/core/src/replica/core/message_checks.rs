@@ -29,7 +29,16 @@ impl Core {
             return Err("its log conflicts with this one".into());
         }
         let current = message.term >= self.raw.raft.term;
+        let leader = self.raw.raft.leader_id;
+        let has_other_leader =
+            message.term == self.raw.raft.term && ![0, message.from].contains(&leader);
         match message.get_msg_type() {
+            // A restored voter has elected both. The one without a majority will step down.
+            MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot
+                if has_other_leader =>
+            {
+                Err(format!("replica {leader} already leads term {}", message.term))
+            }
             MessageType::MsgTimeoutNow if self.must_not_campaign() => {
                 Err("a sole voter cannot campaign until its log is durable".into())
             }

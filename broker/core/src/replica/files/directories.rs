@@ -17,10 +17,12 @@ use crate::replica::engine::{Engine, NewReplica, ReplicaError};
 /// The directory for replicas that are no longer used but whose deletion was not authorized.
 pub(crate) const SET_ASIDE: &str = "set-aside";
 
-/// Returns the node of the replica in `dir`, if its `replica` file is intact and names it.
-pub(crate) fn stored_owner(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Option<u64>, StorageError> {
-    let state = unless_corrupt(ReplicaFiles::new(Arc::clone(disk), dir).load_state())?;
-    Ok(state.and_then(|state| state.nodes.get(&state.replica_id).copied()))
+/// Loads the `replica` file in `dir`, unless it is missing or damaged.
+pub(crate) fn intact_state(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+) -> Result<Option<ReplicaState>, StorageError> {
+    unless_corrupt(ReplicaFiles::new(Arc::clone(disk), dir).load_state())
 }
 
 impl Engine {

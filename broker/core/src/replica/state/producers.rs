@@ -319,7 +319,10 @@ impl Producer {
     }
 
     fn push(&mut self, epoch: i16, produced: RememberedBatch) {
-        if self.epoch != epoch {
+        // A salvage may have lost the batches in between.
+        let follows =
+            |last: &RememberedBatch| sequence_add(last.last_sequence, 1) == produced.first_sequence;
+        if self.epoch != epoch || !self.batches.back().is_none_or(follows) {
             self.epoch = epoch;
             self.batches.clear();
         }

@@ -105,7 +105,11 @@ fn is_selected(driver: &Driver, topics: &[String]) -> bool {
 /// Describes a partition's last scrub at the monotonic time `now`.
 pub(super) fn describe(driver: &Driver, now: Duration) -> v1::PartitionScrub {
     let (pointer, offsets) = uploaded(&driver.handle);
-    let mut described = driver.scrub.lock().describe(pointer.manifest, offsets, now);
+    let mut described = match driver.handle.store_conflict() {
+        // The pointer is outdated, so what it names was replaced and not lost.
+        Some(_) => v1::PartitionScrub::default(),
+        None => driver.scrub.lock().describe(pointer.manifest, offsets, now),
+    };
     described.topic.clone_from(&driver.policy.borrow().topic);
     described.partition = driver.partition;
     described.local_start_offset = driver.handle.local_start_offset().cast_signed();

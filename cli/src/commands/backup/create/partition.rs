@@ -32,12 +32,15 @@ pub(super) struct CopyResult {
     pub(super) may_split_transactions: bool,
     /// Whether the partition has lost events that the previous run has.
     pub(super) is_rolled_back: bool,
+    /// The gaps that a salvage has left in what was read.
+    losses: Vec<Range<i64>>,
 }
 
 impl CopyResult {
     fn count(&mut self, batch: &StoredBatch) {
         self.new_records += data::records_from(batch, self.copy.first_offset);
         self.new_bytes += batch.bytes().len() as u64;
+        self.losses.extend(batch.is_loss().then(|| batch.first_offset()..batch.next_offset()));
     }
 }
 
@@ -124,7 +127,7 @@ impl Source<'_> {
                     }
                     if let Some(previous) = previous {
                         copied.is_rolled_back =
-                            self.has_lost(repository, previous, &copied.copy, &unreadable).await?;
+                            self.has_lost(repository, previous, &copied, &unreadable).await?;
                         copied.copy.rollbacks =
                             previous.rollbacks.saturating_add(copied.is_rolled_back.into());
                     }
@@ -258,11 +261,24 @@ impl Source<'_> {
         &self,
         repository: &Repository,
         previous: &PartitionCopy,
-        copy: &PartitionCopy,
+        CopyResult { copy, losses, .. }: &CopyResult,
         unreadable: &[Range<i64>],
     ) -> Result<bool, Failure> {
         if copy.next_offset < previous.next_offset {
             return Ok(true);
+        }
+        for loss in losses {
+            let Some(file) = previous.files.iter().find(|it| it.next_offset > loss.start) else {
+                break;
+            };
+            let records_from = async |offset| {
+                Ok::<_, Failure>(
+                    repository.summarize(file, offset).await?.map_or(0, |it| it.records),
+                )
+            };
+            if records_from(loss.start).await? > records_from(loss.end).await? {
+                return Ok(true);
+            }
         }
         // A file is reused only if the cluster still has its last batch.
         let is_replaced = |file: &&DataFile| copy.files.iter().all(|it| it.path != file.path);

@@ -1,0 +1,76 @@
+//! Finds where a copy that was set aside departs from its partition.
+//!
+//! The brokers know only from which offset a recovery has changed the partition, not which side a
+//! copy was on.
+
+use highwater_client::{Admin, AdminError, SetAsideCopy, StoredBatch, reason};
+
+/// What the partition has at the offsets of a copy's batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Counterpart {
+    Same,
+    /// Other events, or none yet.
+    Other,
+    /// They were deleted or compacted, or cannot be read.
+    Unknown,
+}
+
+/// Returns the offset from which the partition may lack the copy's events, if it lacks any.
+pub(super) async fn lost_offset(
+    admin: &Admin,
+    copy: &SetAsideCopy,
+) -> Result<Option<i64>, AdminError> {
+    let (Some(topic), Some(end)) = (&copy.topic, copy.end_offset) else {
+        return Ok(copy.lost_offset);
+    };
+    let changed_from = copy.lost_offset.unwrap_or(end);
+    // As in Raft, logs that agree at one offset agree before it.
+    let mut next = Some((changed_from - 1).max(0));
+    let mut may_restart = changed_from > 1;
+    'pages: while let Some(offset) = next {
+        let batches;
+        (batches, next) = admin.read_set_aside(copy, offset).await?;
+        for batch in batches.iter().filter(|batch| batch.record_count() > 0) {
+            let is_earlier = batch.first_offset() < changed_from;
+            match counterpart(admin, topic, copy.partition, batch).await {
+                Counterpart::Same => may_restart = false,
+                Counterpart::Unknown if is_earlier => {}
+                Counterpart::Other if is_earlier && may_restart => {
+                    (next, may_restart) = (Some(0), false);
+                    continue 'pages;
+                }
+                Counterpart::Other | Counterpart::Unknown => return Ok(Some(batch.first_offset())),
+            }
+        }
+    }
+    Ok(None)
+}
+
+async fn counterpart(
+    admin: &Admin,
+    topic: &str,
+    partition: u32,
+    batch: &StoredBatch,
+) -> Counterpart {
+    let offset = batch.first_offset();
+    let fetched = match admin.fetch_batches(topic, partition, offset, 1).await {
+        Ok(fetched) => fetched,
+        Err(error) => {
+            let refusal = error.refusal().filter(|it| it.reason() == reason::OFFSET_OUT_OF_RANGE);
+            let end = refusal.and_then(|it| it.metadata.get("high_watermark")?.parse::<i64>().ok());
+            return if end.is_some_and(|end| end <= offset) {
+                Counterpart::Other
+            } else {
+                Counterpart::Unknown
+            };
+        }
+    };
+    let is_whole =
+        |it: &StoredBatch| it.record_count() == it.next_offset().abs_diff(it.first_offset());
+    match fetched.batches.first().filter(|own| own.first_offset() <= offset) {
+        Some(own) if own.has_same_records(batch) => Counterpart::Same,
+        Some(own) if is_whole(own) && is_whole(batch) => Counterpart::Other,
+        None if fetched.high_watermark <= offset => Counterpart::Other,
+        Some(_) | None => Counterpart::Unknown,
+    }
+}

@@ -156,6 +156,21 @@ fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
 }
 
 #[test]
+fn a_restore_places_no_replica_on_a_dead_node() {
+    let nodes = Nodes::start(3, &MemoryStore::new());
+    let backup = nodes.dir.path().join("backup").display().to_string();
+    nodes.run_ok("topic create orders -p1");
+    nodes.produce("produce orders", "event\n");
+    nodes.run_ok(&format!("backup create {backup}"));
+    nodes.kill(&[2]);
+    nodes.until_output("cluster health", "node 3");
+    nodes.run_ok(&format!("backup restore {backup} --as copy"));
+    let copy: Value = serde_json::from_str(&nodes.run_ok("topic describe copy -o json")).unwrap();
+    let replicas = copy["partitions"][0]["replicas"].as_array().unwrap();
+    assert!(replicas.len() == 2 && !replicas.contains(&json!(3)), "{copy}");
+}
+
+#[test]
 fn a_restored_node_deletes_no_newer_upload_and_can_continue_from_it() {
     let store = MemoryStore::new();
     let nodes = Nodes::start(1, &store);

@@ -125,6 +125,20 @@ fn records_deleted_during_a_run_are_reported_and_the_rest_is_saved() {
 }
 
 #[test]
+fn run_that_a_deletion_overtakes_keeps_what_it_had_copied() {
+    let gated = GatedBroker::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
+    create(cluster, "orders", &format!("{}\n", "x".repeat(500_000)).repeat(12));
+    // Allow the request for the bounds, and the first fetch.
+    let backup = gated.pause_after(2, &["backup", "create", path]);
+    cluster.run_ok(&["topic", "trim", "orders", "-p", "0", "--to", "11", "--yes"]);
+    assert_exit(&gated.resume(backup), 1, "to 10 of partition 0 of 'orders'");
+    assert_exit(&cluster.cli(&["backup", "restore", path, "--as", "copy"]), 0, "");
+    let offsets = cluster.run_ok(&["consume", "copy", "-f", "%o,"]);
+    assert!(offsets.starts_with("0,1,") && offsets.ends_with(",11,"), "{offsets}");
+}
+
+#[test]
 fn restore_warns_that_a_run_has_lost_its_only_topic() {
     let gated = GatedBroker::start(FaultPoint::Read);
     let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));

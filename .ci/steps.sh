@@ -19,7 +19,7 @@ quick_tier=(fmt lists scripts clippy lints unit)
 checks=(
     rebuilds test portable machine upgrade
     samples libraries objectstorage storeddata packages archive compose console http
-    flights powerloss damage chaos combined kafka composeflights
+    flights powerloss chaos combined kafka composeflights
     scripts typescript deny advisories patch clippy doc instructions
 )
 default_tier=(tools fmt lists build "${checks[@]}")
@@ -27,7 +27,7 @@ default_tier=(tools fmt lists build "${checks[@]}")
 prerequisites=(tools build release)
 full_tier=(
     "${prerequisites[@]}" fmt lists "${checks[@]}"
-    slow filesystems backups copies switches
+    slow damage filesystems backups copies switches
     kafkacopy kafkadiff scenarios1 scenarios2 schemasuites stores kafkasuites
     shop httpclients quotas ecosystem exactlyonce migrations avro
     apitool cross generated fuzzbuild cargoinstall crates asan tutorialbuild tutorial
@@ -39,7 +39,7 @@ lanes=(
     # The steps up to `packages` install tools that the fault runs share.
     '+build +release samples libraries objectstorage storeddata packages console http'
     '+test +packages chaos combined'
-    '+test +packages flights powerloss damage kafka'
+    '+test +packages flights powerloss kafka'
     # It takes less time than the build. In an idle lane it would starve, and then run alone.
     '+tools clippy'
     '+kafka kafkacopy kafkadiff scenarios1 scenarios2'
@@ -64,7 +64,6 @@ declare -A paths=(
     [instructions]='proto/wire/src/batch storage/src/log broker/core/src/replica/ broker/raft/'
     [flights]="$broker_paths client/"
     [powerloss]='platform/ storage/ broker/raft/ broker/core/'
-    [damage]='storage/ broker/core/ cli/src/commands/recover'
     [chaos]='platform/ storage/ broker/raft/ broker/core/ broker/features/ broker/server/src/kafka broker/server/src/service client/src/queue'
     [combined]="$broker_paths client/ cli/ deploy/prometheus/"
     [libraries]="$broker_paths client/ cli/ docs/guides/ examples/shop/"
@@ -409,11 +408,8 @@ step_powerloss() {
     NO_BUILD=1 scripts/power-loss --rounds "$rounds"
 }
 
-# Every kind of file, damaged in every way. The default tier takes a few cases.
-step_damage() {
-    ! is_brief || set -- --nodes 1 --sample 4
-    NO_BUILD=1 scripts/damage "$@"
-}
+# Every kind of file, damaged in every way.
+step_damage() { run_scripts damage; }
 
 # The storage tests and a short chaos run on other file systems than that of the temporary directory.
 step_filesystems() {

@@ -119,6 +119,7 @@ mod registry;
 pub mod remote;
 mod schedule;
 pub mod schema;
+mod set_aside;
 mod spans;
 mod stored;
 mod stream_end;
@@ -159,7 +160,7 @@ pub use highwater_wire::isolation::Isolation;
 pub use highwater_wire::{
     bounded, duration, escape, event_json, pem, quantity, timestamp, topic_patterns, typed, views,
 };
-pub use lost_events::{LostEvents, SetAsideCopies, SetAsideCopy};
+pub use lost_events::LostEvents;
 pub use operate::{
     Copies, FeatureLevelChange, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy,
 };
@@ -172,6 +173,7 @@ pub use registry::{Instance, Instances, NewInstance, Registration, Registry};
 pub use schedule::{
     NewSchedule, PublishTime, Recurrence, Schedule, ScheduleFilter, SchedulePage, ScheduleState,
 };
+pub use set_aside::{SetAsideCopies, SetAsideCopy};
 pub use stored::{CommittedOffset, FetchedBatches, StoredBatch};
 /// The gRPC status code of a [`Refusal`].
 pub use tonic::Code;

@@ -1,18 +1,10 @@
-//! Events that a recovery has given up: the gaps that readers meet, and the copies that may still
-//! have them.
+//! The gaps that a salvage leaves, as a reader meets them.
 
 use std::fmt;
 use std::ops::Range;
 
 use bytes::Bytes;
 use highwater_wire::batch::{BatchHeader, is_loss};
-use highwater_wire::v1;
-
-use crate::admin::Admin;
-use crate::error::AdminError;
-use crate::recovery::slow_call;
-use crate::stored::StoredBatch;
-use crate::unary::RetryMode;
 
 /// Offsets that a reader skips because their events were damaged, and could not be recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,73 +44,5 @@ pub(crate) fn report(
         let lost = LostEvents { topic: topic.to_owned(), partition, offsets };
         tracing::warn!("{lost}");
         listener.inspect(|listener| listener(&lost));
-    }
-}
-
-/// The result of [`Admin::set_aside_copies`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct SetAsideCopies {
-    /// The copies on the nodes that responded.
-    pub copies: Vec<SetAsideCopy>,
-    /// The other nodes.
-    pub silent_nodes: Vec<u64>,
-}
-
-/// A copy of a partition that no longer serves.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct SetAsideCopy {
-    /// The node that has it.
-    pub node: u64,
-    /// Its directory, relative to the node's data directory.
-    pub directory: String,
-    /// The topic's name, unless the cluster no longer knows the partition.
-    pub topic: Option<String>,
-    /// The topic's ID.
-    pub topic_id: String,
-    /// The partition.
-    pub partition: u32,
-    /// The offset from which the partition may lack the copy's events, if it may lack any.
-    pub lost_offset: Option<i64>,
-    /// The offset after its last event, unless the copy is damaged.
-    pub end_offset: Option<i64>,
-}
-
-impl Admin {
-    /// Lists the replicas that were set aside, or that conflict with their partition. `topic` is a
-    /// name or an ID, and empty for all topics.
-    pub async fn set_aside_copies(&self, topic: &str) -> Result<SetAsideCopies, AdminError> {
-        let mut request = v1::ListSetAsideRequest::default();
-        topic.clone_into(&mut request.topic);
-        let listed =
-            self.call_with(slow_call(self, RetryMode::Always), request).await?.into_inner();
-        let copies = listed.copies.into_iter().map(|copy| SetAsideCopy {
-            node: copy.node_id,
-            directory: copy.directory,
-            topic: Some(copy.topic).filter(|name| !name.is_empty()),
-            topic_id: copy.topic_id,
-            partition: copy.partition,
-            lost_offset: copy.lost_offset,
-            end_offset: copy.end_offset,
-        });
-        Ok(SetAsideCopies { copies: copies.collect(), silent_nodes: listed.silent_node_ids })
-    }
-
-    /// Reads some of a copy's intact batches, without those of aborted or undecided transactions.
-    /// The first may start before `offset`. Also returns the offset at which to continue, if any.
-    pub async fn read_set_aside(
-        &self,
-        copy: &SetAsideCopy,
-        offset: i64,
-    ) -> Result<(Vec<StoredBatch>, Option<i64>), AdminError> {
-        let mut request = v1::ReadSetAsideRequest::default();
-        (request.node_id, request.directory) = (copy.node, copy.directory.clone());
-        request.offset = offset;
-        let page = self.call_with(slow_call(self, RetryMode::Always), request).await?.into_inner();
-        let batches: Result<_, String> = page.batches.into_iter().map(StoredBatch::parse).collect();
-        let malformed =
-            |why| AdminError::Malformed { what: format!("a batch of {}: {why}", copy.directory) };
-        Ok((batches.map_err(malformed)?, page.next_offset))
     }
 }

@@ -63,6 +63,9 @@ def damaged(damage: str, contents: bytes, other: Path | None, chance: random.Ran
 
 
 def cases(current: Path, older: Path, foreign: Path, seed: int) -> Iterator[Case]:
+    groups = [path.relative_to(current) for path in (current / "groups").iterdir()]
+    yield Case("metadata/directory delete", {it: None for it in groups if it.name == "0"})
+    yield Case("partition/directory delete", {it: None for it in groups if it.name != "0"})
     foreign_kinds = files_by_kind(foreign)
     for kind, paths in sorted(files_by_kind(current).items()):
         for damage in DAMAGES:
@@ -148,10 +151,13 @@ def run_case(cluster: Cluster, case: Case, saved: Path, ledger: Ledger) -> str:
     for node in cluster.nodes:
         copy_directory(saved / str(node), cluster.directory(node))
     for path, contents in case.changes.items():
-        if contents is None:
-            (cluster.directory(VICTIM) / path).unlink()
+        target = cluster.directory(VICTIM) / path
+        if contents is not None:
+            target.write_bytes(contents)
+        elif target.is_dir():
+            shutil.rmtree(target)
         else:
-            (cluster.directory(VICTIM) / path).write_bytes(contents)
+            target.unlink()
     cluster.start_all()
     reports = Reports()
     settle(cluster, ledger, reports)
@@ -171,8 +177,6 @@ def run_matrix(cluster: Cluster, options: argparse.Namespace) -> int:
     ledger, objects = fill(cluster, saved, stop), save_bucket()
     found = cases(saved / last / str(VICTIM), saved / "0" / str(VICTIM), foreign, options.seed)
     selected = [case for case in found if re.search(options.only, case.name)]
-    if options.sample:
-        selected = random.Random(options.seed).sample(selected, options.sample)
     failures = 0
     for case in selected:
         restore_bucket(objects)
@@ -196,7 +200,6 @@ def main() -> int:
     parser.add_argument("--port", type=int, help=argparse.SUPPRESS)
     parser.add_argument("--nodes", type=int, choices=(1, 3), help="default: both")
     parser.add_argument("--only", default="", metavar="PATTERN", help="select cases by their names")
-    parser.add_argument("--sample", type=int, metavar="COUNT", help="run only this many cases")
     parser.add_argument("--seed", type=int, default=1, help="chooses the damaged bytes")
     parser.add_argument("--kill", action="store_true", help="kill the nodes before the damage")
     options = parser.parse_args()

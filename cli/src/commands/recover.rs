@@ -292,9 +292,15 @@ fn caveat(copies: &Copies, from: u64) -> Option<String> {
     }
     let (readable, damaged): (Vec<_>, Vec<_>) =
         copies.copies.iter().partition(|copy| copy.damage.is_empty());
-    if readable.iter().find(|copy| copy.node == from)?.is_set_aside {
+    let chosen = readable.iter().find(|copy| copy.node == from)?;
+    if chosen.is_set_aside {
         return Some(format!(
             "acknowledged data may be lost, because the copy on node {from} is incomplete or was replaced"
+        ));
+    }
+    if chosen.last_index == 0 && copies.uploaded.is_none() {
+        return Some(format!(
+            "acknowledged data may be lost, because the copy on node {from} is empty"
         ));
     }
     let node = damaged.first()?.node;

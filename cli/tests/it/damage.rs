@@ -17,13 +17,15 @@ struct Nodes {
     cluster: highwater_testing::Cluster,
     data_dirs: Vec<PathBuf>,
     dir: tempfile::TempDir,
+    store: MemoryStore,
 }
 
 impl Nodes {
-    fn start(nodes: usize, store: &MemoryStore) -> Self {
+    fn start(nodes: usize) -> Self {
+        let store = MemoryStore::new();
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let (cluster, data_dirs) = runtime.block_on(start_with(nodes, tiered::with_store(store)));
-        Self { runtime, cluster, data_dirs, dir: tempfile::tempdir().unwrap() }
+        let (cluster, data_dirs) = runtime.block_on(start_with(nodes, tiered::with_store(&store)));
+        Self { runtime, cluster, data_dirs, dir: tempfile::tempdir().unwrap(), store }
     }
 
     fn with_arguments<T>(&self, line: &str, run: impl FnOnce(&Path, &[&str]) -> T) -> T {
@@ -68,7 +70,7 @@ impl Nodes {
 
 #[test]
 fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
-    let nodes = Nodes::start(1, &MemoryStore::new());
+    let nodes = Nodes::start(1);
     nodes.run_ok("topic create orders -p1");
     ["first\n", "second\n", "damaged\n"].iter().for_each(|it| nodes.produce("produce orders", it));
     let backup = format!("backup create {}", nodes.dir.path().join("backup").display());
@@ -122,7 +124,7 @@ fn split_and_recover(nodes: &Nodes, first: impl FnOnce(), second: impl FnOnce())
 
 #[test]
 fn both_sides_of_a_conflict_end_up_in_the_topic() {
-    let nodes = Nodes::start(3, &MemoryStore::new());
+    let nodes = Nodes::start(3);
     nodes.run_ok("topic create orders -p1");
     nodes.produce("produce orders", "common\n");
     let first = || {
@@ -142,7 +144,7 @@ fn both_sides_of_a_conflict_end_up_in_the_topic() {
 
 #[test]
 fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
-    let nodes = Nodes::start(3, &MemoryStore::new());
+    let nodes = Nodes::start(3);
     let create = |topic: &str| {
         nodes.runtime.block_on(until("the topic", || async {
             nodes.run(&format!("topic create {topic} -p1 -r2 --if-not-exists")).status.success()
@@ -157,7 +159,7 @@ fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
 
 #[test]
 fn a_restore_places_no_replica_on_a_dead_node() {
-    let nodes = Nodes::start(3, &MemoryStore::new());
+    let nodes = Nodes::start(3);
     let backup = nodes.dir.path().join("backup").display().to_string();
     nodes.run_ok("topic create orders -p1");
     nodes.produce("produce orders", "event\n");
@@ -172,12 +174,16 @@ fn a_restore_places_no_replica_on_a_dead_node() {
 
 #[test]
 fn a_restored_node_deletes_no_newer_upload_and_can_continue_from_it() {
-    let store = MemoryStore::new();
-    let nodes = Nodes::start(1, &store);
+    let nodes = Nodes::start(1);
+    let store = &nodes.store;
     nodes.run_ok("topic create orders -p1 -cremote.storage.enable=true");
     let publish = |event: &str, end: u64| {
         nodes.produce("produce orders", event);
-        nodes.until_output("remote status -o json", &format!("\"pending_start_offset\":{end}"));
+        nodes.runtime.block_on(until("the upload", || async {
+            let status =
+                serde_json::from_slice::<Value>(&nodes.run("remote status -o json").stdout);
+            status.is_ok_and(|it| it["partitions"][0]["pending_start_offset"] == end)
+        }));
     };
     publish("old\n", 1);
     let snapshot = nodes.dir.path().join("snapshot");

@@ -83,6 +83,7 @@ const DATA: &str = r#"
     cluster rebalance
     cluster drain 1 --undo
     cluster finalize
+    cluster lost-events
     cluster recover --all --dry-run"#;
 
 const ACCESS: &str = r#"
@@ -143,6 +144,7 @@ const NODES: &str = r#"
 /// These connect to an S3 server themselves, so only their options are checked.
 const NEED_S3: &str = "
     remote list
+    remote rebuild-manifest
     topic restore";
 
 fn run(dir: &Path, server: &str, scenario: &str) {

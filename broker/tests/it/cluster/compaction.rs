@@ -250,10 +250,8 @@ async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
     nodes.stop(wiped).await;
     std::fs::remove_dir_all(nodes.group_dir(wiped, group)).unwrap();
     nodes.run(wiped).await;
-    until("the lost replica being detected", || async {
-        nodes.checks(wiped).contains("is gone")
-    })
-    .await;
+    until("the lost replica being detected", || async { nodes.checks(wiped).contains("is gone") })
+        .await;
     let leader = nodes.leader(group).await;
     let request = v1::ReassignPartitionRequest {
         topic: TOPIC.into(),

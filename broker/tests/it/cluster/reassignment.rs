@@ -98,10 +98,8 @@ async fn replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
     nodes.stop(victim).await;
     std::fs::remove_dir_all(nodes.group_dir(victim, group)).unwrap();
     nodes.run(victim).await;
-    until("the lost replica being detected", || async {
-        nodes.checks(victim).contains("is gone")
-    })
-    .await;
+    until("the lost replica being detected", || async { nodes.checks(victim).contains("is gone") })
+        .await;
     assert!(
         nodes.broker(victim).node().replica(group).is_none(),
         "the lost replica must not be recreated automatically"

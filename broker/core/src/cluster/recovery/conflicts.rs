@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use highwater_wire::v1::ReplicaCopy;
+
 use super::copies::FoundCopies;
 use super::salvage::ACCESS_CHANGES;
 use super::uploads::plan::{RecoveryPlan, describe_events};
@@ -64,7 +66,9 @@ impl Conflict {
         let candidates = found.candidates();
         let others = candidates.iter().map(|(copy, _)| *copy);
         let others = others.filter(|it| self.quarantined.contains(&it.node_id) != is_quarantined);
-        let Some(other) = others.max_by_key(|copy| (copy.end_offset, copy.last_index)) else {
+        // A copy that is out of service for another reason may be on either side.
+        let rank = |copy: &&ReplicaCopy| (!copy.is_set_aside, copy.end_offset, copy.last_index);
+        let Some(other) = others.max_by_key(rank) else {
             return;
         };
         let (node, offsets) = (other.node_id, offset..other.end_offset.unsigned_abs());

@@ -187,8 +187,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the local replica is fenced, or its Raft group existed only in metadata that a
-    /// recovery discarded. The id of such a group will never be issued again.
+    /// Whether the local replica is fenced, or existed only in metadata that a recovery discarded.
+    /// After a conflict, the kept metadata may have issued the same IDs for something else.
     pub(crate) fn has_abandoned_replica(
         &self,
         metadata: &Metadata,
@@ -197,8 +197,20 @@ impl Node {
         if self.has_fenced_replica(raft_group)? {
             return Ok(true);
         }
-        if raft_group >= metadata.id_floor || metadata.topics.partition(raft_group).is_some() {
+        if raft_group >= metadata.id_floor {
             return Ok(false);
+        }
+        if let Some((topic, number, partition)) = metadata.topics.locate(raft_group) {
+            let Some(state) = unless_corrupt(self.engine().state_of(raft_group))? else {
+                return Ok(false);
+            };
+            // A later replica may be unknown only because its reassignment was discarded.
+            let is_known = state.joined
+                || partition.removed.contains(&state.replica_id)
+                || [&partition.replicas, &partition.target, &partition.leaving]
+                    .iter()
+                    .any(|replicas| replicas.contains(&(state.replica_id, self.id())));
+            return Ok(!is_known || (&state.topic_id, state.partition) != (&topic.id, number));
         }
         let topic_id = unless_corrupt(self.engine().topic_of(raft_group))?;
         Ok(!topic_id.is_some_and(|id| metadata.deleted_topic_ids.contains_key(&id)))

@@ -177,7 +177,9 @@ impl Node {
             let next = match replaced {
                 Ok(()) => "a new replica will replace it".to_owned(),
                 Err(blocker) if self.has_confirmed_leader(group).await => blocker,
-                Err(_) => format!("unless the other replicas elect a leader, {SALVAGE_REMEDY}"),
+                Err(blocker) => {
+                    format!("{blocker}; if no other replica can lead, {SALVAGE_REMEDY}")
+                }
             };
             self.inner.replicas.set_repair_status(group, format!("not possible: {why}; {next}"));
             tokio::time::sleep(RETRY_BACKOFF).await;

@@ -42,9 +42,14 @@ impl Node {
     /// replica holds every committed entry, and the new replica has neither voted nor acknowledged
     /// anything.
     pub(crate) async fn replace_local_metadata_replica(&self) -> Result<(), String> {
-        let is_already_assigned =
-            self.is_replaced(METADATA_GROUP) || self.engine().lacks_directory(METADATA_GROUP);
-        if !is_already_assigned {
+        // An earlier attempt may have set the old replica aside. If the directory was lost instead,
+        // this fails, because the replica has been in service.
+        if self.engine().lacks_directory(METADATA_GROUP)
+            && self.install_new_metadata_replica().await.is_ok()
+        {
+            return Ok(());
+        }
+        if !self.is_replaced(METADATA_GROUP) {
             self.request_metadata_replica().await?;
         }
         match self.install_new_metadata_replica().await {

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_wire::internal::inspect_set_aside_request::Request;
-use highwater_wire::internal::{InspectSetAsideRequest, InspectSetAsideResponse};
+use highwater_wire::internal::{InspectSetAsideRequest, InspectSetAsideResponse, ReplicaState};
 use highwater_wire::v1;
 
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
+use crate::cluster::view::TopicView;
 use crate::cluster::{METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
 use crate::replica::RetiredCopy;
@@ -96,10 +97,10 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
     match request {
         Some(Request::List(v1::ListSetAsideRequest { topic, .. })) => {
             let is_wanted = |copy: &&RetiredCopy| {
-                let known = metadata.topics.locate(copy.state.group_id);
+                let known = partition_of(&metadata, &copy.state);
                 topic.is_empty()
                     || topic == copy.state.topic_id
-                    || known.is_some_and(|(known, ..)| known.name == topic)
+                    || known.is_some_and(|(known, _)| known.name == topic)
             };
             let wanted = copies.iter().filter(is_wanted);
             response.copies = wanted.map(|copy| describe(node, &metadata, copy)).collect();
@@ -121,17 +122,23 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
     Ok(response)
 }
 
+/// Returns a copy's topic and partition, unless the cluster no longer knows them. Its group ID may
+/// have been issued again.
+fn partition_of<'a>(metadata: &'a Metadata, state: &ReplicaState) -> Option<(&'a TopicView, u32)> {
+    let (topic, partition, _) = metadata.topics.locate(state.group_id)?;
+    let is_same = (&topic.id, partition) == (&state.topic_id, state.partition);
+    (is_same || state.topic_id.is_empty()).then_some((topic, partition))
+}
+
 /// Blocks.
 fn describe(node: &Node, metadata: &Metadata, copy: &RetiredCopy) -> v1::SetAsideCopy {
     let (state, end) = (&copy.state, node.engine().end_of(copy));
     let mut described = v1::SetAsideCopy::default();
     (described.node_id, described.directory) = (node.id(), copy.directory.clone());
     (described.topic_id, described.partition) = (state.topic_id.clone(), state.partition);
-    let known = metadata.topics.locate(state.group_id);
-    let known = known.filter(|(topic, ..)| state.topic_id.is_empty() || topic.id == state.topic_id);
-    let lost_offset = match known {
+    let lost_offset = match partition_of(metadata, state) {
         None => Some(state.log_start_offset),
-        Some((topic, partition, _)) => {
+        Some((topic, partition)) => {
             (described.topic, described.topic_id) = (topic.name.clone(), topic.id.clone());
             described.partition = partition;
             let history = &metadata.log_history;

@@ -127,6 +127,7 @@ fn leader_without_a_majority_reports_no_state_and_its_entries_are_forgotten() {
 #[test]
 fn fences_and_keys_outlive_their_entries_in_checkpoints_and_snapshots() {
     let mut group = Group::new();
+    group.set_feature_level(u32::MAX);
     group.cut.insert(3);
     let (old, new) = (claim_epoch(&mut group, 1), claim_epoch(&mut group, 1));
     assert_eq!(group.outcomes(1, vec![Batch::keyed("k").body()]), ["at 0"]);

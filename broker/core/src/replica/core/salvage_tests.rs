@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_storage::{Disk, HardStateJournal, SimDisk};
+use highwater_storage::{Disk, HardState, SavedState, SimDisk};
 use highwater_wire::batch::is_loss;
 use highwater_wire::v1::LostOffsets;
 use rand::rngs::SmallRng;
@@ -59,14 +59,13 @@ fn visible(core: &Core) -> BTreeMap<u64, (u64, Bytes)> {
 }
 
 /// Salvages the replica on `disk`, and returns it as the leader of a new group.
-fn salvage(disk: &SimDisk, key: u64) -> (Salvage, Group) {
+fn salvage(disk: &SimDisk, commit: u64) -> (Salvage, Group) {
     let original = config(disk, 1, 0);
-    let (journal, _) =
-        HardStateJournal::open(Arc::clone(&original.disk), Path::new("/data")).unwrap();
+    let saved = SavedState::from(Some(HardState { commit, ..HardState::default() }));
     let context =
         SalvageContext { group: GROUP, node: 1, topic_id: "topic".into(), ..Default::default() };
     let files = ReplicaFiles::new(Arc::clone(&original.disk), &original.dir);
-    let salvage = Salvage::survey(&files, &journal.saved(key), &context).unwrap();
+    let salvage = Salvage::survey(&files, &saved, &context).unwrap();
     let target = disk.fork(2);
     target.remove_dir_all(&original.dir).unwrap();
     salvage.rewrite(&config(&target, 2, 0), 0).unwrap();
@@ -88,7 +87,7 @@ fn every_committed_batch_is_kept_or_reported_and_no_other_appears() {
         group.submit(1, vec![model.propose(&mut random, now_ms).0]);
     }
     let (expected, end) = (visible(group.core(1)), group.core(1).view().stable_offset);
-    let (key, dir) = (group.core(1).journal_key(), group.core(1).files().dir().to_owned());
+    let (commit, dir) = (group.core(1).committed(), group.core(1).files().dir().to_owned());
     let original = group.members[&1].disk.clone();
     let names = original.list(&dir).unwrap();
     assert!(names.iter().filter(|name| name.ends_with(".log")).count() >= 3, "{names:?}");
@@ -104,7 +103,7 @@ fn every_committed_batch_is_kept_or_reported_and_no_other_appears() {
         for damage in damages.chain([Damage::Delete]) {
             let (disk, case) = (original.fork(1), format!("{damage:?} in {}", path.display()));
             damage.apply(&disk, &path);
-            let (salvage, group) = salvage(&disk, key);
+            let (salvage, group) = salvage(&disk, commit);
             let (report, found) = (salvage.report(), visible(group.core(9)));
             let stable = group.core(9).view().stable_offset;
             for (offset, batch) in expected.range(..stable) {

@@ -198,7 +198,7 @@ impl Engine {
         Ok(())
     }
 
-    fn state_of(&self, group: u64) -> Result<Option<ReplicaState>, StorageError> {
+    pub(crate) fn state_of(&self, group: u64) -> Result<Option<ReplicaState>, StorageError> {
         let files = ReplicaFiles::new(Arc::clone(self.disk()), &self.group_dir(group));
         files.load_state()
     }

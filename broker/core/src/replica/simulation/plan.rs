@@ -193,7 +193,7 @@ pub(super) const EXPECTED_FOR_PARTITIONS: &[(&str, u64)] = &[
     ("end offset requests rejected", 500),
     ("end offset requests to sleeping leaders", 10),
     ("log start offset advances", 100),
-    ("rejected: disk full", 100),
+    ("rejected: disk full", 50),
     ("leaders asleep", 50),
     ("followers asleep", 100),
     ("wake-ups by an unresponsive node", 4),

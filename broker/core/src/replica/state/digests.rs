@@ -43,7 +43,7 @@ pub(crate) fn payload_checksum(meta: &EntryMeta, payload: &[u8]) -> u32 {
 
 impl Digests {
     pub(crate) fn restore(terms: &[TermDigest], last_term: u64) -> Self {
-        Self { terms: terms.to_vec(), last_term }
+        Self { terms: terms.to_vec(), last_term: terms.last().map_or(last_term, |last| last.term) }
     }
 
     /// Returns the terms, oldest first.

@@ -53,6 +53,15 @@ impl Nodes {
         self.runtime.block_on(until(text, || async { stdout(&self.run(line)).contains(text) }));
     }
 
+    /// Waits until the cluster misses only this node, and so places no replica there.
+    fn until_dead(&self, node: u64) {
+        self.runtime.block_on(until("the node is missed", || async {
+            let health =
+                serde_json::from_slice::<Value>(&self.run("cluster health -o json").stdout);
+            health.is_ok_and(|health| health["dead_nodes"] == json!([node]))
+        }));
+    }
+
     fn kill(&self, indexes: &[usize]) {
         indexes.iter().for_each(|index| self.runtime.block_on(self.cluster.kill(*index)));
     }
@@ -145,13 +154,14 @@ fn both_sides_of_a_conflict_end_up_in_the_topic() {
 #[test]
 fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
     let nodes = Nodes::start(3);
-    let create = |topic: &str| {
+    let create = |topic: &str, dead_node: u64| {
+        nodes.until_dead(dead_node);
         nodes.runtime.block_on(until("the topic", || async {
             nodes.run(&format!("topic create {topic} -p1 -r2 --if-not-exists")).status.success()
         }));
         nodes.produce(&format!("produce {topic}"), &format!("{topic}\n"));
     };
-    split_and_recover(&nodes, || create("payroll"), || create("public"));
+    split_and_recover(&nodes, || create("payroll", 1), || create("public", 2));
     let listed = nodes.run_ok("topic list");
     let kept = if listed.contains("payroll") { "payroll" } else { "public" };
     assert_eq!(nodes.run_ok(&format!("consume {kept}")), format!("{kept}\n"));
@@ -165,7 +175,7 @@ fn a_restore_places_no_replica_on_a_dead_node() {
     nodes.produce("produce orders", "event\n");
     nodes.run_ok(&format!("backup create {backup}"));
     nodes.kill(&[2]);
-    nodes.until_output("cluster health", "node 3");
+    nodes.until_dead(3);
     nodes.run_ok(&format!("backup restore {backup} --as copy"));
     let copy: Value = serde_json::from_str(&nodes.run_ok("topic describe copy -o json")).unwrap();
     let replicas = copy["partitions"][0]["replicas"].as_array().unwrap();

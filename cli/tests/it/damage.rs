@@ -204,8 +204,8 @@ fn a_restored_node_deletes_no_newer_upload_and_can_continue_from_it() {
     nodes.restart(&[0], || publish("paid\n", 2));
     nodes.kill(&[0]);
     // After a snapshot of a running node, no later claim shows that it is a copy.
-    claims().for_each(|key| _ = store.remove(&key));
-    saved.into_iter().for_each(|(bytes, key)| _ = store.insert(&key, bytes));
+    claims().for_each(|key| store.remove(&key));
+    saved.into_iter().for_each(|(bytes, key)| store.insert(&key, bytes));
     copy_dir(&snapshot, &nodes.data_dirs[0]);
     nodes.restart(&[0], || ());
 

@@ -240,7 +240,7 @@ impl Salvage {
 
         let start = position_after(&self.start);
         let mut lost = self.survey_compacted(start)?;
-        lost.extend([start.next_offset..first.next_offset].into_iter().chain(holes));
+        lost.extend(std::iter::once(start.next_offset..first.next_offset).chain(holes));
         let state = &mut self.state;
         state.log_start_offset = state.log_start_offset.min(self.end.next_offset);
         state.applied_index = self.end.first_index - 1;

@@ -242,7 +242,7 @@ impl NodeService {
         request: Request<internal::InspectSetAsideRequest>,
     ) -> Result<Response<internal::InspectSetAsideResponse>, Status> {
         self.check(&request)?;
-        respond(SetAsideCopies(&self.node()).inspect(request.into_inner()).await)
+        respond(SetAsideCopies(self.node()).inspect(request.into_inner()).await)
     }
 
     async fn recover_group(

@@ -35,7 +35,8 @@ const (
 	Outcome_OUTCOME_RETRY Outcome = 2
 	// Becomes a dead letter, unless the queue's `on_failure` differs.
 	Outcome_OUTCOME_REJECT Outcome = 3
-	// Returns after the delay, and is not a failure.
+	// Returns after the delay, and is not a failure. Without a receipt it settles nothing, and at the
+	// end of a stream's last request it releases the events that were still in flight.
 	Outcome_OUTCOME_POSTPONE Outcome = 4
 	// Stays unsettled. Its deadline starts again, or is `delay_ms` from now if that is set. This also
 	// moves an event of an earlier stream to this one.

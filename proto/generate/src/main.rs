@@ -164,6 +164,8 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     let mut config = prost_build::Config::new();
     config.bytes(["."]).btree_map(["."]).out_dir(&out).service_generator(Box::new(stubs.clone()));
     config.type_attribute(NON_EXHAUSTIVE_PACKAGE, "#[non_exhaustive]");
+    // Released with these traits, which prost omits from a message that has repeated messages.
+    config.type_attribute(".highwater.v1.RecoveryPlan", "#[derive(Eq, Hash)]");
     // Few batches have these, and all of them are moved on the replication path.
     config.boxed(".highwater.internal.v1.PeerBatch.status");
     config.boxed(".highwater.internal.v1.PeerBatch.run");

@@ -4997,6 +4997,7 @@ pub struct UploadedCopy {
 }
 /// What a recovery from one node does.
 #[non_exhaustive]
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryPlan {
     /// The node.

@@ -4996,8 +4996,8 @@ pub struct UploadedCopy {
     pub leader_epoch: u64,
 }
 /// What a recovery from one node does.
-#[non_exhaustive]
 #[derive(Eq, Hash)]
+#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryPlan {
     /// The node.

@@ -167,10 +167,22 @@ impl Repair {
     /// Supplies entries for the gap, in order from its start; they need not fill it.
     ///
     /// `origin` must be read from the source log after the entries, while it still holds them.
-    /// Returns `Corrupt` if they are not the lost entries: the segment's rebuild restarts, and the
+    /// Returns `Corrupt` if they are not the lost entries: the segment's rebuild may restart, and the
     /// caller should try another replica.
     pub fn supply(&mut self, entries: &[StoredEntry], origin: Origin) -> Result<(), StorageError> {
         let Some((gap, anchor)) = self.gap else { return Ok(()) };
+        // Validate every batch, since each may come from a different replica.
+        let logs_match = match anchor {
+            Anchor::Entry { term, .. } => origin.end_term == Some(term),
+            Anchor::Segment(start) => origin.last_term == Some(start.prev_term),
+            Anchor::Unknown => true,
+        };
+        if !logs_match {
+            // Nothing was written, so the gaps that other replicas have filled stay filled.
+            let detail =
+                "the supplied entry comes from a log that does not match at the end of the gap";
+            return Err(StorageError::corrupt(&self.dir, gap.first_index, detail));
+        }
         let outcome = self.try_supply(gap, anchor, entries, origin);
         if let Err(StorageError::Corrupt { .. }) = &outcome {
             self.rebuild = None;
@@ -192,18 +204,6 @@ impl Repair {
         let mismatch = |index: u64, detail: &str| {
             Err(StorageError::corrupt(&path, index, format!("the supplied entry {detail}")))
         };
-        // Validate every batch, since each may come from a different replica.
-        let logs_match = match anchor {
-            Anchor::Entry { term, .. } => origin.end_term == Some(term),
-            Anchor::Segment(start) => origin.last_term == Some(start.prev_term),
-            Anchor::Unknown => true,
-        };
-        if !logs_match {
-            return mismatch(
-                gap.first_index,
-                "comes from a log that does not match at the end of the gap",
-            );
-        }
         for entry in entries {
             let (meta, end) = (&entry.meta, &rebuild.end);
             if meta.index != end.first_index || meta.index >= gap.end_index {

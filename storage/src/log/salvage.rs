@@ -12,6 +12,7 @@ use super::frame::{
     DecodedSegmentHeader, FRAME_HEADER_BYTES, FrameHeader, SEGMENT_HEADER_BYTES, SegmentHeader,
     segment_identity,
 };
+use super::repair::{Gap, Origin};
 use super::scan::ScannedFrame;
 use super::segment::{self, Cursor, parse_file_name};
 use super::types::{LogStart, StoredEntry};
@@ -154,13 +155,74 @@ impl DamagedLog {
         self.segments.drain(..count.saturating_sub(1));
     }
 
+    /// Reads the intact entries at the start of another replica's `gap`, up to `bytes_max` or at
+    /// least one. Returns them with the evidence that [`super::Repair::supply`] needs, apart from a
+    /// commit index.
+    pub fn entries(
+        &self,
+        gap: Gap,
+        bytes_max: u64,
+    ) -> Result<(Vec<StoredEntry>, Origin), StorageError> {
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        self.walk_around(gap.first_index, &mut |piece| {
+            let wanted = gap.first_index + entries.len() as u64;
+            match piece {
+                _ if piece.end().first_index <= wanted => {}
+                Piece::Entry(entry) if entry.meta.index == wanted && wanted < gap.end_index => {
+                    bytes += entry.payload.len() as u64;
+                    if bytes > bytes_max && !entries.is_empty() {
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    entries.push(entry);
+                }
+                _ => return Ok(ControlFlow::Break(())),
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        let mut origin = Origin { last_term: None, end_term: None, committed: 0 };
+        self.walk_around(gap.end_index.saturating_sub(1), &mut |piece| {
+            let LogStart { first_index: next_index, prev_term, .. } = piece.end();
+            // Without its frame header, an entry's term is a guess.
+            let term =
+                (!matches!(piece, Piece::Hole(Hole { kind: None, .. }))).then_some(prev_term);
+            match next_index.checked_sub(gap.end_index) {
+                None => {}
+                Some(0) => origin.last_term = term,
+                Some(past) => {
+                    origin.end_term = term.filter(|_| past == 1);
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok((entries, origin))
+    }
+
+    /// Visits the log from the start of the segment that should have the entry at `index`.
+    fn walk_around(&self, index: u64, visit: Visit<'_>) -> Result<(), StorageError> {
+        let first = self.segments.partition_point(|it| it.first_index <= index).saturating_sub(1);
+        let segments = &self.segments[first..];
+        match segments.first().and_then(|segment| segment.contents) {
+            Some((_, start)) => self.walk_segments(segments, start, visit),
+            None => Ok(()),
+        }
+    }
+
     /// Visits the log from `from` on, without leaving out an index or an offset. Entries after the
     /// last intact frame header leave no trace.
     pub fn walk(&self, from: LogStart, visit: Visit<'_>) -> Result<(), StorageError> {
-        let mut end = from;
-        for (at, segment) in self.segments.iter().enumerate() {
+        self.walk_segments(&self.segments, from, visit)
+    }
+
+    fn walk_segments(
+        &self,
+        segments: &[SegmentFile],
+        mut end: LogStart,
+        visit: Visit<'_>,
+    ) -> Result<(), StorageError> {
+        for (at, segment) in segments.iter().enumerate() {
             let Some((identity, start)) = segment.contents else { continue };
-            let next = self.segments.get(at + 1);
+            let next = segments.get(at + 1);
             if let Some(hole) = Hole::between(end, start) {
                 end = start;
                 if visit(Piece::Hole(hole))?.is_break() {

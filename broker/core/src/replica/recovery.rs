@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_storage::{Compacted, HardState, Log, LogReader, LogStart, OpenSealed, StorageError};
+use highwater_storage::{
+    Compacted, DamagedLog, Gap, HardState, Log, LogReader, LogStart, OpenSealed, Origin,
+    StorageError, StoredEntry,
+};
 use highwater_wire::internal::{Conflict, CopyHistory, UploadsContinuation};
 
 use super::core::{Core, CoreConfig, Salvage, SalvageContext, check_retained, joined_key};
@@ -173,6 +176,18 @@ impl Engine {
     /// Returns the conflict for which a group's replica is quarantined.
     pub(crate) fn conflict_of(&self, group: u64) -> Option<Conflict> {
         self.get(group)?.shared.conflict.get().copied()
+    }
+
+    /// Reads what a damaged replica still has of another one's `gap`. Blocks.
+    pub(crate) fn intact_entries(
+        &self,
+        group: u64,
+        gap: Gap,
+        bytes_max: u64,
+    ) -> Result<(Vec<StoredEntry>, Origin), StorageError> {
+        let (disk, dir) = (self.disk(), self.group_dir(group));
+        let named = ReplicaFiles::new(Arc::clone(disk), &dir).named_logs()?;
+        DamagedLog::open(Arc::clone(disk), &dir, &named)?.entries(gap, bytes_max)
     }
 
     /// Surveys a replica that has failed. Blocks while it reads all of it.

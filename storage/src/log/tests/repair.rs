@@ -5,6 +5,7 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::log::repair::{Origin, Repair};
+use crate::log::salvage::DamagedLog;
 
 /// Creates two identical logs of 40 durable entries in terms 1 and 2. Returns the disk of the one
 /// to damage, and the other (the donor).
@@ -64,6 +65,32 @@ fn only_damaged_entries_are_requested() {
     let log = open(&disk).0;
     assert_eq!(all(&log), all(&donor));
     assert_eq!(disk.list(&Path::new(DIR).join("damaged")).unwrap().len(), 1);
+}
+
+#[test]
+fn logs_with_different_damage_repair_each_other() {
+    let logs = [1, 1].map(identical_logs);
+    // Payloads of neighbouring frames, a frame header, and a whole segment.
+    let frame = |number: u64| 128 + number * 184;
+    let [(sim, disk, expected), (other_sim, other_disk, _)] = &logs;
+    let segments = files(disk, "log");
+    damage(sim, &segments[0], frame(1) + 83);
+    damage(other_sim, &segments[0], frame(2) + 83);
+    damage(other_sim, &segments[1], frame(1) + 20);
+    disk.remove_file(&segments[2]).unwrap();
+    let mut repairs = [(disk, other_disk), (other_disk, disk)].map(|(own, source)| {
+        let source = DamagedLog::open(Arc::clone(source), Path::new(DIR), &[]).unwrap();
+        (begin(own, 0).unwrap(), source)
+    });
+    for (repair, source) in &mut repairs {
+        assert!(repair.gap().is_some());
+        while let Some(gap) = repair.gap() {
+            let (entries, origin) = source.entries(gap, 250).unwrap();
+            assert!(!entries.is_empty(), "{gap:?}");
+            repair.supply(&entries, origin).unwrap();
+        }
+    }
+    assert_eq!([disk, other_disk].map(|it| all(&open(it).0)), [all(expected), all(expected)]);
 }
 
 #[test]

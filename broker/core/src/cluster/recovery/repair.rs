@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_storage::{EntryMeta, Origin, Repair, StorageError, StoredEntry};
+use highwater_storage::{EntryMeta, Gap, Origin, Repair, StorageError, StoredEntry};
 use highwater_wire::internal::{FetchEntriesRequest, FetchEntriesResponse, LogEntry};
 use highwater_wire::v1::QuarantinedReplica;
 use tokio::sync::Semaphore;
@@ -20,6 +20,7 @@ use self::plan::{Action, FetchFailure, PlanInput, plan};
 use crate::backoff::Backoff;
 use crate::cluster::node::Node;
 use crate::cluster::out_of_service::OutOfService;
+use crate::cluster::view::TopicView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
 use crate::replica::{Quarantine, ReplicaError};
@@ -357,17 +358,16 @@ impl Node {
         &self,
         request: &FetchEntriesRequest,
     ) -> Result<FetchEntriesResponse, BrokerError> {
-        let Some(handle) = self.engine().get(request.group_id) else {
-            return Err(BrokerError::NotReady {
-                why: format!("no replica of group {} is in service here", request.group_id),
-            });
-        };
-        let first_index = handle.first_index();
-        if request.first_index < first_index {
+        let gap = Gap { first_index: request.first_index, end_index: request.end_index };
+        let handle = self.engine().get(request.group_id);
+        let first_index = handle.as_ref().map_or(0, |handle| handle.first_index());
+        if gap.first_index < first_index {
             return Ok(FetchEntriesResponse { first_index, ..FetchEntriesResponse::default() });
         }
-        let (entries, origin) =
-            handle.entries(request.first_index, request.end_index, FETCH_BYTES)?;
+        let (entries, origin) = match handle {
+            Some(handle) => handle.entries(gap.first_index, gap.end_index, FETCH_BYTES)?,
+            None => intact_entries(self, request.group_id, gap)?,
+        };
         Ok(FetchEntriesResponse {
             entries: entries.into_iter().map(to_wire_entry).collect(),
             last_term: origin.last_term,
@@ -375,6 +375,32 @@ impl Node {
             committed_index: origin.committed,
             first_index,
         })
+    }
+}
+
+/// Reads from a replica that is damaged too, so that replicas with different damage repair each
+/// other. Blocks.
+fn intact_entries(
+    node: &Node,
+    group: GroupId,
+    gap: Gap,
+) -> Result<(Vec<StoredEntry>, Origin), BrokerError> {
+    let unavailable = |why: String| BrokerError::NotReady { why };
+    let (engine, metadata) = (node.engine(), node.metadata());
+    let is_own = |(topic, ..): (&TopicView, _, _)| {
+        matches!(engine.is_of_other_topic(&engine.group_dir(group), &topic.id), Ok(false))
+    };
+    let is_source = node.inner.replicas.damaged().contains(&group)
+        && !node.is_replaced(group)
+        && (group == METADATA_GROUP || metadata.topics.locate(group).is_some_and(is_own));
+    if !is_source {
+        return Err(unavailable(format!("no replica of group {group} is in service here")));
+    }
+    match engine.intact_entries(group, gap, FETCH_BYTES) {
+        Ok((entries, _)) if entries.is_empty() => {
+            Err(unavailable(format!("this replica lacks entry {} too", gap.first_index)))
+        }
+        read => read.map_err(|error| unavailable(error.to_string())),
     }
 }
 

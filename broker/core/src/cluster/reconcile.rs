@@ -93,8 +93,6 @@ impl Node {
         let topics = Arc::new(last.topics_to_reconcile(&metadata, taken_out));
         let has_deletions = last.has_deletions(&metadata);
         let before = last.metadata.replace(Arc::clone(&metadata));
-        // The discarded metadata may have let clients publish to a topic that this one has deleted.
-        let follows_recovery = before.as_ref().is_some_and(|it| it.id_floor < metadata.id_floor);
         let all_removed = self.remove_superseded_replicas(&topics).await;
         let (node, to_open, now) = (self.clone(), Arc::clone(&topics), Arc::clone(&metadata));
         let open = move || node.open_assigned_replicas(&to_open, &now, before.as_deref());
@@ -120,7 +118,6 @@ impl Node {
             self.inner.replicas.clear_out_of_service(group);
             let removed = match metadata.topics.partition(group) {
                 Some(_) => self.engine().retire(group).await,
-                None if follows_recovery => self.engine().set_aside(group).await.map(drop),
                 None => self.engine().remove(group).await,
             };
             if let Err(error) = removed {

@@ -11,6 +11,7 @@ use highwater_wire::internal::{MetadataOutcome, RecoverMetadata};
 use super::{Metadata, rejected};
 use crate::cluster::view::PartitionView;
 use crate::cluster::{NodeId, ReplicaId};
+use crate::replica::DIGESTS_LEVEL;
 
 /// The feature level that a recovery raises the cluster to, since older nodes cannot apply it.
 pub(crate) const RECOVERY_LEVEL: u32 = 6;
@@ -53,6 +54,11 @@ impl Metadata {
         // The lost commands may have deleted topics or recovered partitions.
         Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
         self.epoch_floors.assume_unknown_deletions();
+        if self.feature_level >= DIGESTS_LEVEL {
+            // Discarded metadata may have let clients publish to a topic that this one has deleted.
+            // Without its tombstone, nodes set the topic's replicas aside instead of deleting them.
+            self.deleted_topic_ids = Default::default();
+        }
         self.node_id_floor =
             self.next_node_id().max(highest_node_id).saturating_add(NODE_IDS_SKIPPED);
         self.replace_metadata_replicas(node_id, id_floor);
@@ -100,6 +106,17 @@ mod tests {
         let command = Command::RecoverMetadata(recover);
         assert_eq!(apply(machine, index, command.clone()).reason, "");
         command
+    }
+
+    #[test]
+    fn tombstones_end_with_a_recovery_once_every_node_agrees_on_that() {
+        for (feature_level, left) in [(DIGESTS_LEVEL - 1, 1), (DIGESTS_LEVEL, 0)] {
+            let mut machine = machine();
+            machine.state.feature_level = feature_level;
+            machine.state.deleted_topic_ids.insert("deleted".into(), ());
+            recover(&mut machine, 10, NOW_MS);
+            assert_eq!(machine.state.deleted_topic_ids.keys().count(), left);
+        }
     }
 
     /// Issues a group, replica, producer and node id and a metadata index, in this order.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{CompactedManifest, CompactedSegment, DIR_NAME, checksum, file_name, parse_file_name};
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 use crate::log::frame::{SEGMENT_HEADER_BYTES, padding};
 use crate::log::salvage::{self, Frames, Hole, Piece, Visit};
@@ -71,7 +71,7 @@ impl DamagedCompacted {
         let mut files = Vec::new();
         for number in numbers {
             let path = dir.join(file_name(number));
-            let first = match frames(&*disk, &path)? {
+            let first = match frames(&*disk, &path, None)? {
                 Some(mut frames) => frames.next().io_context("read", &path)?,
                 None => None,
             };
@@ -125,7 +125,7 @@ impl DamagedCompacted {
         }
         let mut position = SEGMENT_HEADER_BYTES as u64;
         let mut bytes = listed.map_or(u64::MAX, |it| it.bytes);
-        if let Some(mut frames) = self.own_frames(path, listed.as_ref())? {
+        if let Some(mut frames) = frames(&*self.disk, path, listed.as_ref())? {
             bytes = listed.map_or(frames.file_bytes(), |it| it.bytes);
             while let Some(frame) = frames.next().io_context("read", path)? {
                 let (index, offset) = (frame.header.meta.index, frame.header.base_offset);
@@ -152,41 +152,6 @@ impl DamagedCompacted {
             None => Ok(ControlFlow::Continue(())),
         }
     }
-
-    /// Returns a file's frames, unless it is missing or is not the one that was `listed`.
-    fn own_frames(
-        &self,
-        path: &Path,
-        listed: Option<&CompactedSegment>,
-    ) -> Result<Option<Frames>, StorageError> {
-        let (Some(mut all), Some(listed)) = (frames(&*self.disk, path)?, listed) else {
-            return frames(&*self.disk, path);
-        };
-        let file = salvage::open(&*self.disk, path)?;
-        if file.len() >= listed.bytes && checksum(&*file, path, listed.bytes)? == listed.checksum {
-            return Ok(Some(all));
-        }
-        // Another file of that name has a wrong checksum without any damage to explain it.
-        let mut is_whole = salvage::read_header(&*file, path)?.is_some();
-        let (mut position, mut end_offset) = (SEGMENT_HEADER_BYTES as u64, 0);
-        let is_padding = |byte: &u8| *byte == 0;
-        while let Some(frame) = all.next().io_context("read", path)? {
-            is_whole &= frame.position == position && frame.payload_is_intact();
-            (position, end_offset) = (frame.end_position(), frame.header.end_offset());
-            // No frame's checksum covers its padding.
-            let padding = padding(frame.payload.len()).len();
-            is_whole = is_whole
-                && position <= file.len()
-                && (file.read(position - padding as u64, padding).io_context("read", path)?)
-                    .iter()
-                    .all(is_padding);
-        }
-        let is_cut = position < listed.bytes && end_offset < listed.end_offset;
-        if is_whole && position == file.len() && !is_cut {
-            return Ok(None);
-        }
-        frames(&*self.disk, path)
-    }
 }
 
 impl Walk<'_> {
@@ -206,15 +171,52 @@ impl Walk<'_> {
     }
 }
 
-/// Returns the frames of a file, unless it is missing or shows no segment identity.
-fn frames(disk: &dyn Disk, path: &Path) -> Result<Option<Frames>, StorageError> {
+/// Returns the frames of a file, unless it is missing, shows no segment identity, or is not the one
+/// that was `listed`.
+fn frames(
+    disk: &dyn Disk,
+    path: &Path,
+    listed: Option<&CompactedSegment>,
+) -> Result<Option<Frames>, StorageError> {
     if !disk.try_exists(path).io_context("look up", path)? {
         return Ok(None);
     }
     let file = salvage::open(disk, path)?;
-    let identity = match salvage::read_header(&*file, path)? {
-        Some(header) => Some(header.identity()),
-        None => salvage::first_frame_identity(&*file).io_context("read", path)?,
+    let identity = match (salvage::read_header(&*file, path)?, listed) {
+        (Some(header), Some(listed)) if is_other_file(&file, path, header.identity(), listed)? => {
+            None
+        }
+        (Some(header), _) => Some(header.identity()),
+        (None, _) => salvage::first_frame_identity(&*file).io_context("read", path)?,
     };
     Ok(identity.map(|identity| Frames::new(file, identity)))
+}
+
+/// Whether a file lacks the `listed` checksum without any damage to explain that.
+fn is_other_file(
+    file: &Arc<dyn DiskFile>,
+    path: &Path,
+    identity: u64,
+    listed: &CompactedSegment,
+) -> Result<bool, StorageError> {
+    if file.len() >= listed.bytes && checksum(&**file, path, listed.bytes)? == listed.checksum {
+        return Ok(false);
+    }
+    let mut frames = Frames::new(Arc::clone(file), identity);
+    let (mut position, mut end_offset) = (SEGMENT_HEADER_BYTES as u64, 0);
+    while let Some(frame) = frames.next().io_context("read", path)? {
+        let is_intact = frame.position == position && frame.payload_is_intact();
+        (position, end_offset) = (frame.end_position(), frame.header.end_offset());
+        if !is_intact || position > file.len() {
+            return Ok(false);
+        }
+        // No frame's checksum covers its padding.
+        let bytes = padding(frame.payload.len()).len();
+        let padding = file.read(position - bytes as u64, bytes).io_context("read", path)?;
+        if padding.iter().any(|byte| *byte != 0) {
+            return Ok(false);
+        }
+    }
+    let is_cut = position < listed.bytes && end_offset < listed.end_offset;
+    Ok(position == file.len() && !is_cut)
 }

@@ -44,7 +44,9 @@ impl SetAsideCopies<'_> {
         self,
         request: v1::ReadSetAsideRequest,
     ) -> Result<v1::ReadSetAsideResponse, BrokerError> {
-        Ok(self.call(request.node_id, Request::Read(request)).await?.read.unwrap_or_default())
+        let node = request.node_id;
+        let page = self.call(node, Request::Read(request)).await?.read;
+        page.ok_or_else(|| BrokerError::Internal(format!("node {node} has sent no page")))
     }
 
     async fn call(
@@ -58,8 +60,7 @@ impl SetAsideCopies<'_> {
         }
         let unavailable = |why: String| BrokerError::NotReady { why: format!("node {node} {why}") };
         let Some(address) = self.0.other_nodes().remove(&node) else {
-            let why = format!("node {node} is not in the cluster");
-            return Err(BrokerError::InvalidArgument { field: "node_id".into(), why });
+            return Err(invalid("node_id", format!("node {node} is not in the cluster")));
         };
         if !self.0.is_alive(node) {
             return Err(unavailable("is not alive".into()));
@@ -108,18 +109,25 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
         Some(Request::Read(v1::ReadSetAsideRequest { directory, offset, .. })) => {
             // The client's text never becomes a path.
             let copy = copies.iter().find(|copy| copy.directory == directory);
-            let copy = copy.ok_or_else(|| BrokerError::InvalidArgument {
-                field: "directory".into(),
-                why: format!("node {} has no such copy; it may have been moved", node.id()),
+            let copy = copy.ok_or_else(|| {
+                invalid(
+                    "directory",
+                    format!("node {} has no such copy; it may have been moved", node.id()),
+                )
             })?;
-            let from = u64::try_from(offset).unwrap_or(0);
+            let from = u64::try_from(offset)
+                .map_err(|_| invalid("offset", "must not be negative".into()))?;
             let (batches, next_offset) = engine.read_retired(copy, from).map_err(failed)?;
             let page = response.read.insert(v1::ReadSetAsideResponse::default());
             (page.batches, page.next_offset) = (batches, next_offset.map(u64::cast_signed));
         }
-        None => {}
+        None => return Err(invalid("request", "is required".into())),
     }
     Ok(response)
+}
+
+fn invalid(field: &str, why: String) -> BrokerError {
+    BrokerError::InvalidArgument { field: field.into(), why }
 }
 
 /// Returns a copy's topic and partition, unless the cluster no longer knows them. Its group ID may

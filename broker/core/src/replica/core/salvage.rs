@@ -209,8 +209,8 @@ impl Salvage {
     ) -> Result<(), StorageError> {
         let disk = Arc::clone(files.disk());
         let compacted = DamagedCompacted::open(disk, files.dir(), self.log.start())?;
-        let known = checkpoints.last().map(position_after).or(compacted.end());
-        let first = self.log.start().or(known).unwrap_or(self.end);
+        let checkpointed = checkpoints.last().map(position_after);
+        let first = self.log.start().or(checkpointed).or(compacted.end()).unwrap_or(self.end);
         let (mut holes, mut outcomes) = (Vec::new(), Outcomes::default());
         let (mut end, state, bytes) = (first, &mut self.state, &mut self.bytes);
         self.log.walk(first, &mut |piece| {
@@ -227,8 +227,7 @@ impl Salvage {
         })?;
         (self.traced_end, self.end) = (end, end);
         // A checkpoint may outlast its segment, and keeps those offsets from being used again.
-        let later = checkpoints.last().map(position_after);
-        if let Some(hole) = later.and_then(|later| Hole::between(end, later)) {
+        if let Some(hole) = checkpointed.and_then(|later| Hole::between(end, later)) {
             holes.push(hole.offsets.clone());
             let hole = Piece::Hole(hole);
             outcomes.record(&hole);

@@ -8,7 +8,8 @@ use highwater_remote::MemoryStore;
 use highwater_testing::until;
 use serde_json::{Value, json};
 
-use crate::cluster::produce;
+use crate::cluster::{Cluster, produce};
+use crate::event_json::http;
 use crate::recover::{copy_dir, start_with};
 use crate::{cli, stderr, stdout, tiered};
 
@@ -66,6 +67,17 @@ impl Nodes {
         indexes.iter().for_each(|index| self.runtime.block_on(self.cluster.kill(*index)));
     }
 
+    /// Flips a bit of `text` in the first partition's segment on a stopped node.
+    fn damage(&self, index: usize, text: &str) {
+        let entries = std::fs::read_dir(self.data_dirs[index].join("groups/1")).unwrap();
+        let mut paths = entries.map(|entry| entry.unwrap().path());
+        let segment = paths.find(|path| path.extension().is_some_and(|it| it == "log")).unwrap();
+        let mut bytes = std::fs::read(&segment).unwrap();
+        let at = bytes.windows(text.len()).position(|window| window == text.as_bytes()).unwrap();
+        bytes[at] ^= 1;
+        std::fs::write(&segment, bytes).unwrap();
+    }
+
     /// Starts nodes, and calls `meanwhile`, which they may need to become ready.
     fn restart(&self, indexes: &[usize], meanwhile: impl FnOnce()) {
         std::thread::scope(|scope| {
@@ -88,13 +100,7 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     nodes.kill(&[0]);
     nodes.restart(&[0], || ());
     nodes.kill(&[0]);
-    let entries = std::fs::read_dir(nodes.data_dirs[0].join("groups/1")).unwrap();
-    let mut paths = entries.map(|entry| entry.unwrap().path());
-    let segment = paths.find(|path| path.extension().is_some_and(|it| it == "log")).unwrap();
-    let mut bytes = std::fs::read(&segment).unwrap();
-    let at = bytes.windows(7).position(|window| window == b"damaged").unwrap();
-    bytes[at] ^= 1;
-    std::fs::write(&segment, bytes).unwrap();
+    nodes.damage(0, "damaged");
 
     nodes.restart(&[0], || {
         nodes.until_output("cluster health", "broker-cli cluster recover --all");
@@ -108,6 +114,47 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     assert_eq!(stdout(&read), "0:first,1:second,3:fourth,");
     assert!(stderr(&read).contains("has lost the event at offset 2"), "{read:?}");
     assert!(stderr(&nodes.run(&backup)).contains("has lost events since its previous run"));
+
+    // The gap survives a backup.
+    let copy = Cluster::start_with(|config| config.web.listen = Some("127.0.0.1:0".into()));
+    let fresh = nodes.dir.path().join("fresh").display().to_string();
+    nodes.run_ok(&format!("backup create {fresh}"));
+    copy.run_ok(&["backup", "restore", &fresh]);
+    let page = |query: &str| -> Value {
+        let body = http(&copy, &format!("GET /v1/topics/orders/events?max=9&from={query}"), "");
+        serde_json::from_str(&body).unwrap()
+    };
+    let first = page("start");
+    assert_eq!(first["events"].as_array().map(Vec::len), Some(2), "{first}");
+    let second = page(first["next"].as_str().unwrap());
+    assert_eq!(second["reset"], json!([{"partition": 0, "from": 2, "to": 3}]), "{second}");
+    assert_eq!(second["events"][0]["value"], "fourth");
+
+    copy.run_ok(&["queue", "create", "jobs", "--topic", "orders"]);
+    assert_eq!(copy.run_ok(&["consume", "--queue", "jobs"]), "first\nsecond\nfourth\n");
+    let described = copy.json(&["queue", "describe", "jobs", "-o", "json"]);
+    assert_eq!(described["partitions"][0]["expired"], 1, "{described}");
+}
+
+#[test]
+fn replicas_that_are_all_damaged_repair_each_other() {
+    let nodes = Nodes::start(3);
+    nodes.run_ok("topic create orders -p1");
+    let events = ["first\n", "second\n", "third\n", "fourth\n"];
+    events.iter().for_each(|it| nodes.produce("produce orders", it));
+    // A restart makes each node catch up, and empties its append journal.
+    for index in 0..3 {
+        nodes.run_ok("cluster health --wait");
+        nodes.runtime.block_on(nodes.cluster.restart(index));
+    }
+    nodes.run_ok("cluster health --wait");
+    nodes.kill(&[0, 1, 2]);
+    for (index, event) in events[..3].iter().enumerate() {
+        nodes.damage(index, event.trim_end());
+    }
+    nodes.restart(&[0, 1, 2], || ());
+    nodes.until_output("consume orders", &events.concat());
+    nodes.run_ok("cluster health --wait");
 }
 
 /// Lets nodes 2 and 3 do one thing, and then nodes 1 and a restored 3 another. Then recovers.
@@ -124,8 +171,9 @@ fn split_and_recover(nodes: &Nodes, first: impl FnOnce(), second: impl FnOnce())
     nodes.restart(&[1], || {
         nodes.until_output("cluster health", "cluster recover --all");
         nodes.runtime.block_on(until("the recovery", || async {
-            nodes.run("cluster recover --all");
-            nodes.run("cluster health").status.success()
+            let outputs = ["cluster recover --all", "cluster health"].map(|it| nodes.run(it));
+            println!("{outputs:?}");
+            outputs[1].status.success()
         }));
     });
     nodes.run_ok("cluster health --wait");

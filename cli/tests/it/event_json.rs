@@ -45,7 +45,7 @@ fn request(cluster: &Cluster, route: &str, body: &str) -> impl Iterator<Item = S
     lines.skip_while(|line| !line.is_empty()).skip(1).map(|line| line + "\n")
 }
 
-fn http(cluster: &Cluster, route: &str, body: &str) -> String {
+pub(crate) fn http(cluster: &Cluster, route: &str, body: &str) -> String {
     request(cluster, route, body).collect()
 }
 

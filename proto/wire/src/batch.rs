@@ -60,7 +60,7 @@ pub use split::BatchPart;
 pub use subset::BatchSubset;
 pub use timestamps::{check_timestamps, stamp_append_time};
 pub use transaction::{
-    MARKER_BATCH_BYTES, MarkerBatch, gap_marker, validate_and_normalize_transactional,
+    MARKER_BATCH_BYTES, MarkerBatch, gap_marker, marks_loss, validate_and_normalize_transactional,
     validate_transactional, without_transaction,
 };
 pub use validate::{BatchLimits, ValidateDepth, validate};

@@ -369,14 +369,14 @@ impl QueuePartition {
                 Next::Nothing if from.is_none() && self.pass_gaps(give_up_at).await? => continue,
                 Next::Scan(_) | Next::Survey | Next::Nothing => break,
             };
-            let (mut gaps, mut has_ended) = (Vec::<Range<u64>>::new(), false);
+            let (mut gaps, mut has_ended) = (Vec::<(Range<u64>, u64)>::new(), false);
             for offset in offsets {
-                if has_ended || gaps.last().is_some_and(|gap| offset < gap.end) {
+                if has_ended || gaps.last().is_some_and(|(gap, _)| offset < gap.end) {
                     continue;
                 }
                 match collected.read(reader, offset).await {
                     Ok(Read::Collected) => {}
-                    Ok(Read::Gap(end)) => gaps.push(offset..end),
+                    Ok(Read::Gap(end)) => gaps.push((offset..end, reader.removed_end(offset))),
                     Ok(Read::End) => has_ended = true,
                     // Skip the gaps first, so that they need not be read again.
                     Err(BrokerError::NotCached { .. }) if !gaps.is_empty() => break,
@@ -384,8 +384,8 @@ impl QueuePartition {
                 }
             }
             if !gaps.is_empty() {
-                let end = reader.compacted_end();
-                self.call(|it| gaps.into_iter().for_each(|gap| it.skip_gap(gap, end))).await?;
+                self.call(|it| gaps.into_iter().for_each(|(gap, end)| it.skip_gap(gap, end)))
+                    .await?;
             }
             if sequel != Sequel::More && !collected.offsets.is_empty() {
                 return Ok(sequel);
@@ -412,8 +412,8 @@ impl QueuePartition {
         let (records, rest) = found.records.split_at(found.records.len().min(STEP_MESSAGES_MAX));
         let end = rest.first().map_or(found.end, offset_of);
         let keys = records.iter().map(|record| (offset_of(record), record.key.as_deref()));
-        let compacted_end = self.leader.handle.compacted_end_offset();
-        self.call(|queue| queue.scanned(offset..end, keys, compacted_end)).await?;
+        let removed_end = found.loss_end.unwrap_or(self.leader.handle.compacted_end_offset());
+        self.call(|queue| queue.scanned(offset..end, keys, removed_end)).await?;
         Ok(true)
     }
 }

@@ -24,6 +24,8 @@ const CACHE_BYTES_MAX: usize = 1 << 20;
 struct Span {
     start: u64,
     batch: Option<Bytes>,
+    /// Whether its events were lost to damage.
+    is_loss: bool,
     parts: Option<Parts>,
     /// The index and the records of the part that was decoded last.
     decoded: Option<(usize, Vec<RecordView>)>,
@@ -51,6 +53,8 @@ struct Cursor {
 pub(super) struct Records<'a> {
     pub(super) records: &'a [RecordView],
     pub(super) end: u64,
+    /// The same as `end`, if the events up to there were lost to damage.
+    pub(super) loss_end: Option<u64>,
 }
 
 /// Reads one partition on its leader. [`Self::batch`] and [`Self::records`] do not wait for the
@@ -120,6 +124,12 @@ impl Reader {
         self.handle.compacted_end_offset()
     }
 
+    /// Returns the offset below which a gap at `offset`, which was just read, may have had messages.
+    pub(super) fn removed_end(&self, offset: u64) -> u64 {
+        let loss_end = self.cached(offset).filter(|end| self.cache[end].is_loss);
+        loss_end.unwrap_or_else(|| self.compacted_end())
+    }
+
     fn clear(&mut self) {
         (self.cache, self.cache_bytes, self.cursor) = (BTreeMap::new(), 0, None);
     }
@@ -160,7 +170,11 @@ impl Reader {
         let parts = span.parts.as_deref().unwrap_or_default();
         let index = parts.partition_point(|part| part.last_offset().cast_unsigned() < offset);
         let Some(part) = parts.get(index) else {
-            return Ok(Some(Records { records: &[], end: key }));
+            return Ok(Some(Records {
+                records: &[],
+                end: key,
+                loss_end: span.is_loss.then_some(key),
+            }));
         };
         let end = part.last_offset().cast_unsigned() + 1;
         let unreadable = |error| unreadable(offset, &error);
@@ -177,7 +191,11 @@ impl Reader {
             let record = record.transpose().map_err(unreadable)?;
             let next = record.as_ref().map_or(end, |it| offset_of(it) + 1);
             let cursor = self.cursor.insert(Cursor { offsets: next..end, rest, record });
-            return Ok(Some(Records { records: cursor.record.as_slice(), end: next }));
+            return Ok(Some(Records {
+                records: cursor.record.as_slice(),
+                end: next,
+                loss_end: None,
+            }));
         }
         if span.decoded.as_ref().is_none_or(|(decoded, _)| *decoded != index) {
             let records = part.records().and_then(Iterator::collect).map_err(unreadable)?;
@@ -185,7 +203,7 @@ impl Reader {
         }
         let records = self.cache[&key].decoded.as_ref().map_or(&[][..], |(_, records)| records);
         let first = records.partition_point(|record| offset_of(record) < offset);
-        Ok(Some(Records { records: &records[first..], end }))
+        Ok(Some(Records { records: &records[first..], end, loss_end: None }))
     }
 
     /// Like [`Self::records`], but waits for the remote store.
@@ -247,8 +265,9 @@ impl Reader {
         for entry in read.entries {
             let end = entry.end_offset();
             self.insert(entry.base_offset, Span { start, ..Span::default() });
-            let batch = Some(entry.payload);
-            self.insert(end, Span { start: entry.base_offset, batch, ..Span::default() });
+            let is_loss = batch::is_loss(&entry.payload);
+            let batch = (!is_loss).then_some(entry.payload);
+            self.insert(end, Span { start: entry.base_offset, batch, is_loss, ..Span::default() });
             start = end;
         }
         self.insert(read.next_offset, Span { start, ..Span::default() });

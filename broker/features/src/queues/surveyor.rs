@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_filter::DeliveryFilter;
-use highwater_wire::batch::BatchHeader;
+use highwater_wire::batch::{BatchHeader, is_loss};
 
 use super::leader::{Leader, Running};
 use super::machine::{Exclusion, Exclusions, Queue, SurveyRequest, Waiting};
@@ -132,11 +132,15 @@ async fn examine(
     let Visible { entries, next_offset, .. } = read(leader, request).await?;
     let (start, reader) = (request.offsets.start, leader.new_reader());
     let mut findings =
-        Findings { end: start, compacted_end: reader.compacted_end(), ..Findings::default() };
+        Findings { end: start, removed_end: reader.compacted_end(), ..Findings::default() };
     let (mut bytes, mut yield_at) = (0, SLICE_BYTES);
     for entry in entries {
         if findings.is_full() {
             return Ok(findings);
+        }
+        if is_loss(&entry.payload) {
+            findings.missing_up_to(entry.base_offset);
+            findings.removed_end = findings.removed_end.max(entry.end_offset());
         }
         // Mirrors and restores store a gap as a batch without records.
         if BatchHeader::read(&entry.payload)?.record_count == 0 {
@@ -196,7 +200,8 @@ struct Findings {
     filtered: Range<u64>,
     /// The first offset that was not examined.
     end: u64,
-    compacted_end: u64,
+    /// The missing offsets below this may have had messages.
+    removed_end: u64,
 }
 
 impl Findings {
@@ -218,7 +223,7 @@ impl Findings {
     /// Records that the offsets from `self.end` to `end` have no event.
     fn missing_up_to(&mut self, end: u64) {
         if end > self.end {
-            let boundary = self.compacted_end.clamp(self.end, end);
+            let boundary = self.removed_end.clamp(self.end, end);
             self.found.insert(self.end..boundary, Exclusion::Compacted);
             self.found.insert(boundary..end, Exclusion::Gap);
             self.end = end;

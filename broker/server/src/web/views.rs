@@ -275,8 +275,8 @@ pub(super) struct PageView<'a> {
     pub(super) next: String,
     /// Whether the page reaches the end of the topic. A filtered page can be empty before that.
     pub(super) caught_up: bool,
-    /// Partitions in which reading continues at another offset: a higher one if retention deleted
-    /// unread events, a lower one if a recovery truncated the log.
+    /// Partitions in which reading continues at another offset: a higher one if unread events were
+    /// deleted or lost to damage, a lower one if a recovery truncated the log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) reset: Vec<OffsetJumpView>,
     /// The open transactions at which the page stops. Later events follow once they end, so

@@ -151,7 +151,7 @@ pub fn gap(offsets: u32) -> Bytes {
 }
 
 /// The base timestamp that marks a [`loss`]. An empty batch has no other use for the field.
-const LOSS_TIMESTAMP: i64 = -2;
+pub(super) const LOSS_TIMESTAMP: i64 = -2;
 
 /// Returns a [`gap`] that stands for events which were lost, rather than deleted on purpose.
 pub fn loss(offsets: u32) -> Bytes {

@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::header::{self, BatchHeader};
 use super::record::RecordRef;
+use super::restore::{LOSS_TIMESTAMP, is_loss};
 use super::varint::Cursor;
 use super::{
     BatchBuilder, BatchError, BatchLimits, Compression, HEADER_BYTES, ValidateDepth, normalize,
@@ -69,10 +70,16 @@ pub fn gap_marker(batch: &[u8]) -> Option<Bytes> {
     let gap = BatchHeader::read(batch).ok().filter(|header| header.record_count == 0)?;
     let marker =
         MarkerBatch { producer_id: -1, producer_epoch: -1, is_commit: true, coordinator_epoch: 0 };
-    let mut marker = Vec::from(marker.encode(gap.max_timestamp_ms));
+    let timestamp_ms = if is_loss(batch) { LOSS_TIMESTAMP } else { gap.max_timestamp_ms };
+    let mut marker = Vec::from(marker.encode(timestamp_ms));
     let prefix = header::stamped_prefix(&marker, gap.last_offset(), gap.leader_epoch);
     marker[..prefix.len()].copy_from_slice(&prefix);
     Some(marker.into())
+}
+
+/// Whether `header` is that of a [`loss`](super::loss), or of the [`gap_marker`] for one.
+pub fn marks_loss(header: &BatchHeader) -> bool {
+    header.base_timestamp_ms == LOSS_TIMESTAMP && (header.record_count == 0 || header.is_control())
 }
 
 /// The contents of a control batch that ends a producer's transaction in one partition.

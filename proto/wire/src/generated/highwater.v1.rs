@@ -1650,7 +1650,8 @@ pub struct FetchResponse {
     /// The records, with FETCH_FORMAT_RECORDS.
     #[prost(message, repeated, tag = "5")]
     pub records: ::prost::alloc::vec::Vec<FetchedRecord>,
-    /// The batches, with FETCH_FORMAT_BATCHES.
+    /// The batches, with FETCH_FORMAT_BATCHES. In either format, an empty batch whose base timestamp is
+    /// -2 stands for events that were lost to damage.
     #[prost(bytes = "bytes", repeated, tag = "6")]
     pub batches: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// The leader epoch of the responding node.
@@ -1847,7 +1848,8 @@ pub struct FetchedBatch {
     /// The records, with FETCH_FORMAT_RECORDS.
     #[prost(message, repeated, tag = "3")]
     pub records: ::prost::alloc::vec::Vec<FetchedRecord>,
-    /// Stored record batches in order, with FETCH_FORMAT_BATCHES.
+    /// Stored record batches in order, with FETCH_FORMAT_BATCHES. Lost events are marked as in
+    /// FetchResponse.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub batches: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// Where the next message of this partition will start.
@@ -3550,7 +3552,7 @@ pub struct QueueCounts {
     /// Finished, including dead letters, dropped and purged messages, and offsets without an event.
     #[prost(uint64, tag = "6")]
     pub acknowledged: u64,
-    /// Deleted by retention or compaction before they were finished.
+    /// Deleted by retention or compaction, or lost to damage, before they were finished.
     #[prost(uint64, tag = "7")]
     pub expired: u64,
     /// Copied to the dead-letter topic so far.

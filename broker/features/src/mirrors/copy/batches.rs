@@ -16,6 +16,8 @@ pub(super) struct SourceBatch {
     pub(super) source_epoch: i32,
     /// Whether the source may have removed some of its records.
     pub(super) is_incomplete: bool,
+    /// Whether it ends events that the source has lost to damage.
+    pub(super) is_loss: bool,
     /// What to append. `None` for a marker, an aborted batch, or a batch without records.
     pub(super) records: Option<(Bytes, BatchHeader)>,
 }
@@ -54,6 +56,7 @@ impl SourceBatches {
                     offsets: start.max(from)..end,
                     source_epoch: header.leader_epoch,
                     is_incomplete: is_incomplete(&header),
+                    is_loss: batch::marks_loss(&header),
                     records,
                 }));
             }

@@ -418,7 +418,7 @@ impl PartitionCopy {
             true => self.skip_towards(start),
             false => self.copy_batches(SourceBatches::new(fetched), now_ms, step),
         };
-        self.write_gaps(reached, step);
+        self.write_gaps(reached, batch::gap, step);
         if start > old_end && self.end > old_end {
             step.trim_to = Some(start.min(self.end));
         }
@@ -434,7 +434,7 @@ impl PartitionCopy {
         let may_miss_tombstones = self.end > self.source_start && self.is_stalled(now_ms);
         let (old_end, mut reached) = (self.end, self.end);
         while step.writes.len() < STEP_WRITES_MAX {
-            let SourceBatch { offsets, source_epoch, is_incomplete, records } =
+            let SourceBatch { offsets, source_epoch, is_incomplete, is_loss, records } =
                 match batches.next_from(reached) {
                     Ok(Some(batch)) => batch,
                     Ok(None) => break,
@@ -457,8 +457,12 @@ impl PartitionCopy {
             }
             self.count_skipped(reached, offsets.end);
             self.stored.source_epoch = source_epoch.max(NO_EPOCH);
-            if records.is_some() {
-                self.write_gaps(offsets.start, step);
+            if is_loss {
+                // A marker has only the last of the lost offsets.
+                self.write_gaps(reached, batch::gap, step);
+                self.write_gaps(offsets.end, batch::loss, step);
+            } else if records.is_some() {
+                self.write_gaps(offsets.start, batch::gap, step);
                 step.writes.push(self.write(records));
                 // The log assigns offsets itself, and would accept a batch at the wrong ones.
                 assert_eq!(self.end, offsets.end, "M1: a batch keeps the source's offsets");
@@ -530,11 +534,11 @@ impl PartitionCopy {
         }
     }
 
-    fn write_gaps(&mut self, to: u64, step: &mut Step) {
+    fn write_gaps(&mut self, to: u64, empty_batch: fn(u32) -> Bytes, step: &mut Step) {
         debug_assert!(self.end <= to, "the copy is never truncated");
         while self.end < to {
             let offsets = u32::try_from(to - self.end).unwrap_or(u32::MAX);
-            let gap = batch::gap(offsets.min(GAP_OFFSETS_MAX));
+            let gap = empty_batch(offsets.min(GAP_OFFSETS_MAX));
             let header = BatchHeader::read(&gap).expect("a gap is a valid batch");
             step.writes.push(self.write(Some((gap, header))));
         }

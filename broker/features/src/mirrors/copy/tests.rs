@@ -239,6 +239,16 @@ fn batch_stays_in_the_response_buffer_and_keeps_its_append_time() {
 }
 
 #[test]
+fn events_that_the_source_has_lost_are_a_loss_in_the_copy() {
+    let loss = at(3, &batch::loss(5));
+    for sent in [batch::gap_marker(&loss).unwrap(), loss] {
+        let step = Leader::with_first_batch().copy.on_fetched(Ok(fetched(0, 8, &sent)), 1);
+        let copied = step.writes.into_iter().filter_map(|it| Some((it.base_offset, it.batch?.0)));
+        assert_eq!(Vec::from_iter(copied), [(3, batch::loss(5))]);
+    }
+}
+
+#[test]
 fn whole_batch_after_its_excerpt_adds_only_the_rest() {
     let mut leader = Leader::new();
     let first = BatchView::parse(plain(0)).unwrap().excerpt(0, 0).unwrap();

@@ -181,19 +181,19 @@ impl Queue {
     }
 
     /// Takes the offset and key of every record in `offsets`, in order. It ignores those that it
-    /// knows, and those for which it has no room. `compacted_end` is as in [`Self::skip_gap`].
+    /// knows, and those for which it has no room. `removed_end` is as in [`Self::skip_gap`].
     pub(in crate::queues) fn scanned<'a>(
         &mut self,
         offsets: Range<u64>,
         records: impl IntoIterator<Item = (u64, Option<&'a [u8]>)>,
-        compacted_end: u64,
+        removed_end: u64,
     ) {
         if self.is_moving() || offsets.start > self.frontier {
             return;
         }
         let mut expected = offsets.start;
         for (offset, key) in records {
-            self.skip_gap(expected..offset, compacted_end);
+            self.skip_gap(expected..offset, removed_end);
             expected = offset + 1;
             if (self.has_filter() && offset >= self.frontier) || !self.admit(offset) {
                 return;
@@ -210,12 +210,12 @@ impl Queue {
                 false => self.offer(offset),
             }
         }
-        self.skip_gap(expected..offsets.end, compacted_end);
+        self.skip_gap(expected..offsets.end, removed_end);
     }
 
     /// Finishes offsets that have no message, such as markers and aborted records. Any
-    /// gap below `compacted_end` may have been a job, and counts as expired.
-    pub(in crate::queues) fn skip_gap(&mut self, mut offsets: Range<u64>, compacted_end: u64) {
+    /// gap below `removed_end` may have been a job, and counts as expired.
+    pub(in crate::queues) fn skip_gap(&mut self, mut offsets: Range<u64>, removed_end: u64) {
         if self.has_filter() {
             // The survey may know that the later ones never matched.
             offsets.end = offsets.end.min(self.frontier);
@@ -225,7 +225,7 @@ impl Queue {
             unclaimed.ranges().for_each(|range| self.pending.acknowledged.insert(range));
             self.pending.has_gaps |= !unclaimed.is_empty();
             if self.context.stores_locks {
-                let removed = unclaimed.within(0..compacted_end);
+                let removed = unclaimed.within(0..removed_end);
                 let removed: u64 = removed.map(|it| it.end - it.start).sum();
                 self.pending.compacted += removed;
                 self.pending.gaps += unclaimed.len() - removed;

@@ -4,7 +4,8 @@
 use bytes::Bytes;
 use highwater_filter::DeliveryFilter;
 use highwater_wire::batch::{
-    BatchError, BatchHeader, BatchSubset, BatchView, Compression, HEADER_BYTES, RecordView, Records,
+    BatchError, BatchHeader, BatchSubset, BatchView, Compression, HEADER_BYTES, RecordView,
+    Records, is_loss,
 };
 use highwater_wire::v1;
 use prost::Message;
@@ -83,6 +84,10 @@ impl Decoder<'_> {
                 break;
             }
             out.chunk.has_gaps |= base_offset > out.chunk.next_offset;
+            if is_loss(&batch) {
+                // It is sent in every format, so that a reader can report its offsets.
+                out.chunk.batches.push(batch.clone());
+            }
             let pushed = self.push_batch(&mut out, base_offset, &batch, parts.as_ref());
             out.chunk.batches.extend(out.subset.take().and_then(BatchSubset::finish));
             let has_advanced = out.chunk.record_count + out.chunk.filtered > 0;

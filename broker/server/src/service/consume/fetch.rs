@@ -65,7 +65,7 @@ pub(crate) struct ReadBounds {
 /// Part of a partition, ready to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Chunk {
-    /// Stored batches; empty with structured records.
+    /// Stored batches. With structured records, only those that stand for lost events.
     pub(crate) batches: Vec<Bytes>,
     /// Structured records; empty with stored batches.
     pub(crate) records: Vec<v1::FetchedRecord>,

@@ -1,7 +1,8 @@
 //! The leader's side of cursors: resolves or reads many partitions of a topic in one request.
 //!
 //! A read covers only the common cases. A partition that needs a download, memory or a check of its
-//! position is left to a fetch of its own, so that it delays no other partition.
+//! position, or that has lost events there, is left to a fetch of its own, so that it delays no
+//! other partition.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -242,12 +243,16 @@ impl ResponseReader {
         // Read after the records, so that a recovery between the two cannot go unnoticed.
         let leader_epoch = read.handle.leader_epoch();
         let mut result = match attempt {
-            Ok(Attempt::Done(chunk)) if !may_be_truncated(position, leader_epoch) => CursorRead {
-                records: chunk.records,
-                next_offset: wire_offset(chunk.next_offset),
-                leader_epoch,
-                ..without_records(partition, CursorReadOutcome::Records)
-            },
+            Ok(Attempt::Done(chunk))
+                if chunk.batches.is_empty() && !may_be_truncated(position, leader_epoch) =>
+            {
+                CursorRead {
+                    records: chunk.records,
+                    next_offset: wire_offset(chunk.next_offset),
+                    leader_epoch,
+                    ..without_records(partition, CursorReadOutcome::Records)
+                }
+            }
             _ => return Some(needs_fetch(partition)),
         };
         let fits = truncate(&mut result, room) <= room || is_first;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use highwater_wire::batch::BatchHeader;
 use highwater_wire::epochs::may_span_recovery;
 use highwater_wire::internal::{
     CursorPosition, CursorRead, CursorReadOutcome, ReadPartitionsRequest,
@@ -51,9 +52,11 @@ pub(crate) struct PartitionSlice {
     /// The position at which to continue. Its epoch is also valid for the position after each
     /// record.
     pub(crate) next: LogPosition,
-    /// The records between `from` and `next` are gone: deleted by retention if `next` is higher,
-    /// truncated by a recovery if it is lower.
+    /// The records between `from` and `next` are gone: deleted by retention or lost to damage if
+    /// `next` is higher, truncated by a recovery if it is lower.
     pub(crate) is_gap: bool,
+    /// Whether the gap is due to damage, so that records may precede it.
+    pub(super) is_loss: bool,
     /// Whether the leader has counted the records in its metrics.
     pub(super) is_counted: bool,
     /// The reservation of the response in which the records arrived, if it needed one.
@@ -273,14 +276,24 @@ impl CursorService {
             }
         };
         decode::truncate(&mut fetched, FETCH_MEMORY_BYTES_MAX);
-        let v1::FetchResponse { records, next_offset, leader_epoch, .. } = fetched;
+        let v1::FetchResponse { mut records, batches, mut next_offset, leader_epoch, .. } = fetched;
         let epoch = position.epoch.max(self.cursor_epoch(leader_epoch));
+        if let Some(loss) = batches.first().and_then(|batch| BatchHeader::read(batch).ok()) {
+            if loss.base_offset <= from {
+                let next = LogPosition { offset: loss.last_offset() + 1, epoch };
+                let gap = PartitionSlice::gap(partition, from, next);
+                return Ok(PartitionSlice { is_loss: true, ..gap });
+            }
+            records.retain(|record| record.offset < loss.base_offset);
+            next_offset = next_offset.min(loss.base_offset);
+        }
         Ok(PartitionSlice {
             partition,
             from,
             records,
             next: LogPosition { offset: next_offset.max(from), epoch },
             is_gap: false,
+            is_loss: false,
             is_counted: true,
             memory: (!memory.is_empty()).then(|| Arc::new(memory)),
         })

@@ -84,7 +84,7 @@ impl CursorService {
                     self.fetch_slice(scan.topic, partition, from, step, SLICE_BYTES_MAX)
                 })
                 .await?;
-            if slice.is_gap {
+            if slice.is_gap && !slice.is_loss {
                 log_start = slice.next.offset;
             } else if slice.next.offset <= at {
                 break;

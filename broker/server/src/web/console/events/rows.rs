@@ -183,6 +183,6 @@ impl EventTable<'_> {
 /// Describes a jump in a reader's position.
 pub(in crate::web) fn describe_gap(partition: u32, from: i64, to: i64) -> String {
     let (first, last) = (number(from.min(to)), number(from.max(to) - 1));
-    let cause = if from < to { "have been deleted" } else { "were lost in a recovery" };
+    let cause = if from < to { "have been deleted or lost" } else { "were lost in a recovery" };
     format!("Offsets {first} to {last} of partition {partition} {cause}.")
 }

@@ -104,7 +104,13 @@ impl Node {
         if !self.inner.replicas.begin_repair(METADATA_GROUP) {
             return Ok(());
         }
-        let replaced = self.replace_abandoned_replica(joined, own).await;
+        let replaced = match self.engine().replica_of(METADATA_GROUP) {
+            Ok(Some(replica)) if replica == own => {
+                self.replace_abandoned_replica(joined, own).await
+            }
+            // A repair has replaced it since it was read.
+            _ => Ok(()),
+        };
         self.inner.replicas.end_repair(METADATA_GROUP);
         replaced
     }

@@ -119,11 +119,17 @@ impl Node {
     }
 
     /// Sets the old metadata replica aside, and opens the one most recently assigned to this node.
+    /// The caller holds the directory's lock.
     pub(crate) async fn install_new_metadata_replica(&self) -> Result<(), RepairError> {
         let failed = |why: String| RepairError::Transient(why);
+        let has_directory = !self.engine().lacks_directory(METADATA_GROUP);
+        if has_directory && !self.is_replaced(METADATA_GROUP) {
+            // It would start again under its ID, without what it has voted for and acknowledged.
+            return Err(failed("no newer replica is assigned to this node".into()));
+        }
         // The new replica starts behind the old one, so the node is no longer caught up.
         self.inner.membership.set_registered(false);
-        if !self.engine().lacks_directory(METADATA_GROUP) {
+        if has_directory {
             let to = self.engine().set_aside(METADATA_GROUP).await;
             let to = to.map_err(|error| failed(error.to_string()))?;
             tracing::warn!(to = %to.display(), "set aside the old metadata replica");

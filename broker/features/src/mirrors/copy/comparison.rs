@@ -109,7 +109,11 @@ impl Comparison {
     }
 
     fn compare_batch(&mut self, batch: SourceBatch, is_compacted: bool) -> Result<(), BatchError> {
-        let SourceBatch { offsets, is_incomplete, records, .. } = batch;
+        let SourceBatch { offsets, is_incomplete, is_loss, records, .. } = batch;
+        if is_loss {
+            // The copy keeps what the source has lost to damage.
+            self.unseen.retain(|own| own.offset >= offsets.end);
+        }
         self.pass_to(offsets.start);
         match records {
             Some((batch, _)) => {

@@ -11,6 +11,7 @@ use highwater_wire::batch::{
 use proptest::collection::vec;
 use proptest::prelude::*;
 
+use super::comparison::{Comparison, Outcome};
 use super::{Need, PartitionCopy, Step, Tail};
 use crate::mirrors::source::{Fetched, SourceEpochEnd, SourceError, SourceErrorKind};
 use crate::replica::{MirrorPosition, MirrorProgress, MirrorStatus};
@@ -246,6 +247,14 @@ fn events_that_the_source_has_lost_are_a_loss_in_the_copy() {
         let copied = step.writes.into_iter().filter_map(|it| Some((it.base_offset, it.batch?.0)));
         assert_eq!(Vec::from_iter(copied), [(3, batch::loss(5))]);
     }
+}
+
+#[test]
+fn a_copy_keeps_the_last_events_that_the_source_has_lost() {
+    let mut comparison = Comparison::new(Tail::new(0, &[plain(0)], 0).unwrap(), 3);
+    let marker = batch::gap_marker(&at(0, &batch::loss(3))).unwrap();
+    comparison.advance(fetched(0, 3, &marker), false).unwrap();
+    assert_eq!(comparison.outcome(), Outcome::Equal);
 }
 
 #[test]

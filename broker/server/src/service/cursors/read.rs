@@ -55,8 +55,8 @@ pub(crate) struct PartitionSlice {
     /// The records between `from` and `next` are gone: deleted by retention or lost to damage if
     /// `next` is higher, truncated by a recovery if it is lower.
     pub(crate) is_gap: bool,
-    /// Whether the gap is due to damage, so that records may precede it.
-    pub(super) is_loss: bool,
+    /// Where the gap begins, if it is due to damage, so that records may precede it.
+    pub(super) loss_start: Option<i64>,
     /// Whether the leader has counted the records in its metrics.
     pub(super) is_counted: bool,
     /// The reservation of the response in which the records arrived, if it needed one.
@@ -282,7 +282,7 @@ impl CursorService {
             if loss.base_offset <= from {
                 let next = LogPosition { offset: loss.last_offset() + 1, epoch };
                 let gap = PartitionSlice::gap(partition, from, next);
-                return Ok(PartitionSlice { is_loss: true, ..gap });
+                return Ok(PartitionSlice { loss_start: Some(loss.base_offset), ..gap });
             }
             records.retain(|record| record.offset < loss.base_offset);
             next_offset = next_offset.min(loss.base_offset);
@@ -293,7 +293,7 @@ impl CursorService {
             records,
             next: LogPosition { offset: next_offset.max(from), epoch },
             is_gap: false,
-            is_loss: false,
+            loss_start: None,
             is_counted: true,
             memory: (!memory.is_empty()).then(|| Arc::new(memory)),
         })

@@ -75,7 +75,7 @@ impl CursorService {
     ) -> Result<Step, CallError> {
         let mut start = (end - i64::from(step)).max(0);
         let (mut at, mut log_start) = (start, 0);
-        let mut matches = Matches::default();
+        let (mut matches, mut lost) = (Matches::default(), None);
         while at < end {
             let from = LogPosition { offset: at, epoch: None };
             let slice = self
@@ -84,7 +84,11 @@ impl CursorService {
                     self.fetch_slice(scan.topic, partition, from, step, SLICE_BYTES_MAX)
                 })
                 .await?;
-            if slice.is_gap && !slice.is_loss {
+            if let Some(loss_start) = slice.loss_start {
+                // A step has one gap, so the records before it are left for the next.
+                (start, lost) = (loss_start, Some((loss_start, slice.next.offset.min(end))));
+                matches = Matches { scanned: matches.scanned, ..Matches::default() };
+            } else if slice.is_gap {
                 log_start = slice.next.offset;
             } else if slice.next.offset <= at {
                 break;
@@ -113,7 +117,9 @@ impl CursorService {
             }
         }
         let Matches { records, scanned, .. } = matches;
-        if scanned == 0 && start > log_start {
+        // A gap that the step has not reached is left for a later one.
+        let lost = lost.filter(|(from, _)| *from >= start);
+        if scanned == 0 && lost.is_none() && start > log_start {
             // An aborted transaction may span many steps.
             start = self.previous_records_end(scan.topic, partition, start).await.unwrap_or(start);
         }
@@ -121,7 +127,7 @@ impl CursorService {
             matched: records.into_iter().rev().collect(),
             scanned,
             next: LogPosition { offset: start, epoch: None },
-            lost: None,
+            lost,
             is_exhausted: start <= log_start,
         })
     }

@@ -35,12 +35,13 @@ mod service;
 mod topic;
 mod transaction;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Once;
+use std::sync::{Mutex, Once, PoisonError};
 use std::time::Duration;
 
 use highwater_client::{
-    Admin, AdminError, Client, ClientBuilder, ConnectError, RetryPolicy, RoutingNotice,
+    Admin, AdminError, Client, ClientBuilder, ConnectError, LostEvents, RetryPolicy, RoutingNotice,
     SERVERS_VARIABLE, reason,
 };
 use serde::Serialize;
@@ -62,6 +63,15 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const MISSPELLED_VARIABLE: &str = "HIGHWATER_SERVER";
 
 /// Prints the first notice of each kind, since a command may use several clients.
+/// Warns once of each gap, although a command may look an offset up before it reads there.
+fn warn_of_lost_events(lost: &LostEvents) {
+    static SEEN: Mutex<BTreeSet<(String, u32, i64)>> = Mutex::new(BTreeSet::new());
+    let gap = (lost.topic.clone(), lost.partition, lost.offsets.end);
+    if SEEN.lock().unwrap_or_else(PoisonError::into_inner).insert(gap) {
+        output::notice(&format!("warning: {lost}"));
+    }
+}
+
 fn print_routing_notice(notice: &RoutingNotice) {
     static FORWARDING: Once = Once::new();
     static OTHER: Once = Once::new();
@@ -146,7 +156,7 @@ impl Session {
     fn builder(&self) -> Result<ClientBuilder, Failure> {
         let builder =
             self.profile.builder()?.client_id("broker-cli").on_routing_notice(print_routing_notice);
-        let builder = builder.on_lost_events(|lost| output::notice(&format!("warning: {lost}")));
+        let builder = builder.on_lost_events(warn_of_lost_events);
         Ok(builder.connect_timeout(self.timeout).request_timeout(self.timeout))
     }
 

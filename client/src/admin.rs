@@ -404,6 +404,7 @@ impl Admin {
         let timeout = Some(timeout.max(wait_max + FETCH_GRACE));
         let options = CallOptions { timeout, wait_max, ..call };
         let response = self.call_with(options, request).await?.into_inner();
+        self.report_lost_events(topic, partition, &response.batches);
         let topic: Arc<str> = Arc::from(topic);
         let event = |record| Event::fetched(&topic, partition, record);
         Ok(Fetched {

@@ -245,8 +245,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets a function that is called when a consumer skips [`LostEvents`], which the client also
-    /// logs. It must not block.
+    /// Sets a function that is called when a consumer or a fetch skips [`LostEvents`], which the
+    /// client also logs. It must not block.
     pub fn on_lost_events(mut self, report: fn(&LostEvents)) -> Self {
         self.config.on_lost_events = Some(report);
         self

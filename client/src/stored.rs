@@ -225,6 +225,7 @@ impl Admin {
         };
         let options = CallOptions { isolation, ..CallOptions::default() };
         let response = self.call_with(options, request).await?.into_inner();
+        self.report_lost_events(topic, partition, &response.batches);
         let batches: Result<_, String> =
             response.batches.into_iter().map(StoredBatch::parse).collect();
         let batches = batches.map_err(|why| AdminError::Malformed {

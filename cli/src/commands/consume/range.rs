@@ -61,6 +61,10 @@ impl Source<'_> {
                 Some(readable_end).filter(|end| limit.is_none_or(|limit| limit > *end));
             let fetched = self.fetch_one(partition, start).await?;
             let has_records = fetched.events.first().is_some_and(|event| event.offset < end);
+            if has_records && readable_end.is_some_and(|readable_end| readable_end > end) {
+                // Reading stops at the last record, and would not report lost events after it.
+                self.fetch_one(partition, Start::Offset(end)).await?;
+            }
             Ok::<_, Failure>((partition, start, has_records.then_some(end), readable_end))
         };
         let mut range = ReadRange::default();

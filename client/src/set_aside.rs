@@ -1,5 +1,7 @@
 //! The copies that a recovery has set aside, which may have events that their partitions lack.
 
+use std::ops::Range;
+
 use highwater_wire::v1;
 
 use crate::admin::Admin;
@@ -36,6 +38,8 @@ pub struct SetAsideCopy {
     pub lost_offset: Option<i64>,
     /// The offset after its last event, unless the copy is damaged.
     pub end_offset: Option<i64>,
+    /// The gaps that a salvage has left in the partition, and in which the copy has events.
+    pub gaps: Vec<Range<i64>>,
 }
 
 impl Admin {
@@ -54,6 +58,7 @@ impl Admin {
             partition: copy.partition,
             lost_offset: copy.lost_offset,
             end_offset: copy.end_offset,
+            gaps: copy.gaps.iter().map(|gap| gap.start..gap.end).collect(),
         });
         Ok(SetAsideCopies { copies: copies.collect(), silent_nodes: listed.silent_node_ids })
     }

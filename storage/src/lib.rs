@@ -40,6 +40,7 @@ pub use log::{
 #[doc(hidden)]
 pub use log::{
     DamagedCompacted,
+    salvage::exchange::{Source, Supply},
     salvage::{DamagedLog, Hole, Piece, Visit},
 };
 pub use mapping::exit_on_read_fault;

@@ -4,6 +4,7 @@
 mod compare;
 
 use std::io::{self, BufWriter, Write};
+use std::ops::Range;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{Admin, SetAsideCopy, escape};
@@ -26,6 +27,7 @@ struct CopyView<'a> {
     directory: &'a str,
     lost_offset: Option<i64>,
     end_offset: Option<i64>,
+    gaps: &'a [Range<i64>],
 }
 
 impl<'a> From<&'a SetAsideCopy> for CopyView<'a> {
@@ -38,6 +40,7 @@ impl<'a> From<&'a SetAsideCopy> for CopyView<'a> {
             directory: &copy.directory,
             lost_offset: copy.lost_offset,
             end_offset: copy.end_offset,
+            gaps: &copy.gaps,
         }
     }
 }
@@ -71,8 +74,23 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
         let views: Vec<CopyView<'_>> = copies.iter().map(Into::into).collect();
         return output::show(session.format(), &views, |_| copy_table(&copies));
     }
-    let (copy, offset) = choose(&copies, args.offset)?;
-    print_events(&admin, copy, offset).await
+    let (copy, ranges) = choose(&copies, args.offset)?;
+    print_events(&admin, copy, &ranges).await
+}
+
+/// Returns the offsets at which the partition may lack a copy's events, in order.
+fn lost_ranges(copy: &SetAsideCopy) -> Vec<Range<i64>> {
+    let rest = copy.lost_offset.map(|start| start..i64::MAX);
+    let limit = copy.lost_offset.unwrap_or(i64::MAX);
+    let gaps = copy.gaps.iter().map(|gap| gap.start..gap.end.min(limit));
+    gaps.filter(|gap| !gap.is_empty()).chain(rest).collect()
+}
+
+fn describe_range(copy: &SetAsideCopy, Range { start, end }: &Range<i64>) -> String {
+    match copy.end_offset.unwrap_or(i64::MAX).min(*end) {
+        i64::MAX => format!("from {start}"),
+        end => format!("{start} to {}", end - 1),
+    }
 }
 
 /// Returns the topic's name, or its ID if the cluster no longer knows it.
@@ -85,11 +103,11 @@ fn copy_table(copies: &[SetAsideCopy]) -> String {
         return "found no copy that was set aside\n".to_owned();
     }
     let rows = copies.iter().map(|copy| {
-        let lost = match (copy.lost_offset, copy.end_offset) {
-            (Some(start), Some(end)) => format!("{start} to {}", end - 1),
-            (Some(start), None) => format!("from {start}"),
-            (None, Some(_)) => "none".to_owned(),
-            (None, None) => "unknown: the copy is damaged".to_owned(),
+        let ranges = Vec::from_iter(lost_ranges(copy).iter().map(|it| describe_range(copy, it)));
+        let lost = match (ranges.is_empty(), copy.end_offset) {
+            (false, _) => ranges.join(", "),
+            (true, Some(_)) => "none".to_owned(),
+            (true, None) => "unknown: the copy is damaged".to_owned(),
         };
         let (partition, node) = (copy.partition.to_string(), copy.node.to_string());
         [name(copy).to_owned(), partition, node, copy.directory.clone(), lost]
@@ -97,11 +115,15 @@ fn copy_table(copies: &[SetAsideCopy]) -> String {
     table(&["topic", "partition", "node", "directory", "lost offsets"], rows)
 }
 
-/// Returns the copy to read among those of one partition, and the offset to start at.
-fn choose(copies: &[SetAsideCopy], offset: Option<i64>) -> Result<(&SetAsideCopy, i64), Failure> {
-    let start = |copy: &SetAsideCopy| offset.or(copy.lost_offset);
-    let candidates: Vec<_> = copies.iter().filter_map(|copy| Some((copy, start(copy)?))).collect();
-    let Some(&(longest, offset)) = candidates.iter().max_by_key(|(copy, _)| copy.end_offset) else {
+/// Returns the copy to read among those of one partition, and the offsets to read.
+fn choose(
+    copies: &[SetAsideCopy],
+    offset: Option<i64>,
+) -> Result<(&SetAsideCopy, Vec<Range<i64>>), Failure> {
+    let ranges =
+        |copy| offset.map_or_else(|| lost_ranges(copy), |it| Vec::from_iter(Some(it..i64::MAX)));
+    let candidates: Vec<_> = copies.iter().filter(|copy| !ranges(copy).is_empty()).collect();
+    let Some(&longest) = candidates.iter().max_by_key(|copy| copy.end_offset) else {
         return Err(match copies {
             [] => Failure::new(Exit::NotFound, "found no such copy")
                 .hint("'broker-cli cluster lost-events' lists all of them; name a topic that the cluster no longer knows by its ID"),
@@ -113,32 +135,38 @@ fn choose(copies: &[SetAsideCopy], offset: Option<i64>) -> Result<(&SetAsideCopy
         });
     };
     // The replicas that one recovery has set aside differ only in their length.
-    let is_covered = |(copy, _): &(&SetAsideCopy, i64)| {
-        *copy == longest || (copy.node != longest.node && copy.lost_offset == longest.lost_offset)
+    let is_covered = |copy: &&SetAsideCopy| {
+        *copy == longest || (copy.node != longest.node && lost_ranges(copy) == lost_ranges(longest))
     };
     if !candidates.iter().all(is_covered) {
-        let names =
-            candidates.iter().map(|(it, _)| format!("{} on node {}", it.directory, it.node));
+        let names = candidates.iter().map(|it| format!("{} on node {}", it.directory, it.node));
         let message =
             format!("several copies may have other events: {}", list(&Vec::from_iter(names)));
         return Err(Failure::usage(message).hint("select one with --node and --directory"));
     }
-    Ok((longest, offset))
+    Ok((longest, ranges(longest)))
 }
 
-async fn print_events(admin: &Admin, copy: &SetAsideCopy, from: i64) -> Result<(), Failure> {
+async fn print_events(
+    admin: &Admin,
+    copy: &SetAsideCopy,
+    ranges: &[Range<i64>],
+) -> Result<(), Failure> {
     let source = format!("{} on node {}", copy.directory, copy.node);
     let (topic, context) = (name(copy).into(), format!("reading {source}"));
     let mut out = BufWriter::new(io::stdout());
+    let from = ranges.first().map_or(0, |first| first.start);
     let (mut next, mut printed) = (Some(from), 0_u64);
-    while let Some(offset) = next {
+    // The first wanted offset from `next` on.
+    let wanted = |next: i64| Some(ranges.iter().find(|it| it.end > next)?.start.max(next));
+    while let Some(offset) = next.and_then(wanted) {
         let page = admin.read_set_aside(copy, offset).await;
         let batches;
         (batches, next) = page.map_err(|error| Failure::from(error).context(&context))?;
         for batch in batches {
             let events = batch.events(&topic, copy.partition);
             let events = events.map_err(|why| Failure::error(why).context(&context))?;
-            for event in events.iter().filter(|event| event.offset >= from) {
+            for event in events.iter().filter(|event| wanted(event.offset) == Some(event.offset)) {
                 let json =
                     serde_json::to_string(&RecordView::from(event)).map_err(io::Error::from)?;
                 quiet_on_broken_pipe(writeln!(out, "{}", escape::line(&json)))?;

@@ -136,12 +136,13 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     assert_eq!(described["partitions"][0]["expired"], 1, "{described}");
 }
 
-#[test]
-fn replicas_that_are_all_damaged_repair_each_other() {
+/// Stops three nodes that have four events, and damages the given ones on each.
+fn damage_replicas(damaged: [&[&str]; 3]) -> Nodes {
     let nodes = Nodes::start(3);
     nodes.run_ok("topic create orders -p1");
-    let events = ["first\n", "second\n", "third\n", "fourth\n"];
-    events.iter().for_each(|it| nodes.produce("produce orders", it));
+    ["first", "second", "third", "fourth"]
+        .iter()
+        .for_each(|it| nodes.produce("produce orders", it));
     // A restart makes each node catch up, and empties its append journal.
     for index in 0..3 {
         nodes.run_ok("cluster health --wait");
@@ -149,12 +150,49 @@ fn replicas_that_are_all_damaged_repair_each_other() {
     }
     nodes.run_ok("cluster health --wait");
     nodes.kill(&[0, 1, 2]);
-    for (index, event) in events[..3].iter().enumerate() {
-        nodes.damage(index, event.trim_end());
+    for (index, events) in damaged.into_iter().enumerate() {
+        events.iter().for_each(|event| nodes.damage(index, event));
     }
+    nodes
+}
+
+#[test]
+fn replicas_that_are_all_damaged_repair_each_other() {
+    let nodes = damage_replicas([&["first"], &["second"], &["third"]]);
     nodes.restart(&[0, 1, 2], || ());
-    nodes.until_output("consume orders", &events.concat());
+    nodes.until_output("consume orders", "first\nsecond\nthird\nfourth\n");
     nodes.run_ok("cluster health --wait");
+}
+
+#[test]
+fn a_salvage_loses_only_what_no_replica_has() {
+    let nodes = damage_replicas([
+        &["first", "second", "third"],
+        &["first", "second", "fourth"],
+        &["second", "third", "fourth"],
+    ]);
+    nodes.restart(&[0, 1, 2], || ());
+    nodes.until_output("cluster recover --all --dry-run", "damaged events at offset 1\n");
+    nodes.run_ok("cluster recover --all");
+    nodes.run_ok("cluster health --wait");
+    assert_eq!(nodes.run_ok("consume orders"), "first\nthird\nfourth\n");
+    let read = nodes.run("consume orders --offset 1 --until 2");
+    assert_eq!(stderr(&read).matches("has lost the event at offset 1").count(), 1, "{read:?}");
+}
+
+#[test]
+fn a_node_that_returns_after_a_salvage_has_the_events_of_its_gaps() {
+    let nodes = damage_replicas([&["second", "fourth"], &["second", "fourth"], &["fourth"]]);
+    nodes.restart(&[0, 1], || ());
+    nodes.until_output("cluster recover --all --dry-run", "damaged events at offsets 1, 3");
+    nodes.run_ok("cluster recover --all");
+    nodes.restart(&[2], || ());
+    nodes.until_output("cluster lost-events", "1 to 1\n");
+    let lost: Value =
+        serde_json::from_str(&nodes.run_ok("cluster lost-events orders -p0")).unwrap();
+    assert_eq!(lost["value"], "second");
+    let read = nodes.run("consume orders");
+    assert!(stderr(&read).contains("has lost the event at offset 3"), "{read:?}");
 }
 
 /// Lets nodes 2 and 3 do one thing, and then nodes 1 and a restored 3 another. Then recovers.

@@ -3,6 +3,8 @@
 //! Every frame has its own position and checksums, so reading resumes at the next valid frame
 //! header after any damage. What lies between two known positions is reported as a [`Hole`].
 
+pub(crate) mod exchange;
+
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -12,7 +14,6 @@ use super::frame::{
     DecodedSegmentHeader, FRAME_HEADER_BYTES, FrameHeader, SEGMENT_HEADER_BYTES, SegmentHeader,
     segment_identity,
 };
-use super::repair::{Gap, Origin};
 use super::scan::ScannedFrame;
 use super::segment::{self, Cursor, parse_file_name};
 use super::types::{LogStart, StoredEntry};
@@ -153,59 +154,6 @@ impl DamagedLog {
             |it: &&SegmentFile| it.contents.is_some_and(|(_, start)| start.next_offset <= offset);
         let count = self.segments.iter().take_while(starts_before).count();
         self.segments.drain(..count.saturating_sub(1));
-    }
-
-    /// Reads the intact entries at the start of another replica's `gap`, up to `bytes_max` or at
-    /// least one. Returns them with the evidence that [`super::Repair::supply`] needs, apart from a
-    /// commit index.
-    pub fn entries(
-        &self,
-        gap: Gap,
-        bytes_max: u64,
-    ) -> Result<(Vec<StoredEntry>, Origin), StorageError> {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
-        self.walk_around(gap.first_index, &mut |piece| {
-            let wanted = gap.first_index + entries.len() as u64;
-            match piece {
-                _ if piece.end().first_index <= wanted => {}
-                Piece::Entry(entry) if entry.meta.index == wanted && wanted < gap.end_index => {
-                    bytes += entry.payload.len() as u64;
-                    if bytes > bytes_max && !entries.is_empty() {
-                        return Ok(ControlFlow::Break(()));
-                    }
-                    entries.push(entry);
-                }
-                _ => return Ok(ControlFlow::Break(())),
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
-        let mut origin = Origin { last_term: None, end_term: None, committed: 0 };
-        self.walk_around(gap.end_index.saturating_sub(1), &mut |piece| {
-            let LogStart { first_index: next_index, prev_term, .. } = piece.end();
-            // Without its frame header, an entry's term is a guess.
-            let term =
-                (!matches!(piece, Piece::Hole(Hole { kind: None, .. }))).then_some(prev_term);
-            match next_index.checked_sub(gap.end_index) {
-                None => {}
-                Some(0) => origin.last_term = term,
-                Some(past) => {
-                    origin.end_term = term.filter(|_| past == 1);
-                    return Ok(ControlFlow::Break(()));
-                }
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
-        Ok((entries, origin))
-    }
-
-    /// Visits the log from the start of the segment that should have the entry at `index`.
-    fn walk_around(&self, index: u64, visit: Visit<'_>) -> Result<(), StorageError> {
-        let first = self.segments.partition_point(|it| it.first_index <= index).saturating_sub(1);
-        let segments = &self.segments[first..];
-        match segments.first().and_then(|segment| segment.contents) {
-            Some((_, start)) => self.walk_segments(segments, start, visit),
-            None => Ok(()),
-        }
     }
 
     /// Visits the log from `from` on, without leaving out an index or an offset. Entries after the

@@ -27,8 +27,8 @@ use crate::replica::{Engine, Quarantine, ReplicaError, Salvage};
 const REPLACEMENT_INTERVAL_MIN: Duration = Duration::from_secs(600);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The survey of a damaged replica, once it has been read.
-type CachedSurvey = Arc<Mutex<Option<Arc<Salvage>>>>;
+/// The survey of a damaged replica, once it has been read, and the nodes that it could draw on.
+type CachedSurvey = Arc<Mutex<Option<(Vec<NodeId>, Arc<Salvage>)>>>;
 
 /// The replicas on this node, in service or not.
 pub(super) struct LocalReplicas {
@@ -44,7 +44,7 @@ pub(super) struct LocalReplicas {
     out_of_service: RankedLock<Mutex<LiteMap<GroupId, OutOfService>>>,
     /// Groups whose directories are locked by a repair.
     repairing: Mutex<BTreeSet<GroupId>>,
-    /// Kept until the replica is back in service or removed.
+    /// Kept until the replica changes, is back in service, or is removed.
     surveys: Mutex<LiteMap<GroupId, CachedSurvey>>,
     /// Monotonic time at which each unrepairable replica was last replaced.
     replaced_at: Mutex<LiteMap<GroupId, Duration>>,
@@ -109,6 +109,10 @@ impl LocalReplicas {
     /// Clears the mark of a replica that is back in service or removed.
     pub(super) fn clear_out_of_service(&self, group: GroupId) {
         self.out_of_service.lock().remove(&group);
+        self.forget_survey(group);
+    }
+
+    pub(super) fn forget_survey(&self, group: GroupId) {
         self.surveys.lock().remove(&group);
     }
 

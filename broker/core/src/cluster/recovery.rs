@@ -14,6 +14,7 @@ pub(super) mod repair;
 pub(super) mod replacement;
 mod salvage;
 pub(super) mod set_aside;
+mod sources;
 pub(super) mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,7 @@ use highwater_wire::v1::{self, UploadsChoice};
 
 use self::conflicts::Conflict;
 use self::copies::FoundCopies;
+use self::salvage::SalvagePlan;
 use self::uploads::plan::{RecoveryPlan, SurvivingCopy};
 use self::uploads::{Uploads, describe_plan};
 use super::membership::majority::format_list;
@@ -138,7 +140,8 @@ impl Node {
         debug_assert!(plan.unchanged_to <= plan.end_offset, "{plan:?}");
         debug_assert!(kept.is_none() || plan.salvage.is_none(), "a damaged copy cannot serve");
         if lost.partition.is_some() {
-            self.record_recovery(lost.group, leader_epoch, plan.unchanged_to).await?;
+            let gaps = plan.salvage.as_ref().map(SalvagePlan::gaps).unwrap_or_default();
+            self.record_recovery(lost.group, leader_epoch, plan.unchanged_to, gaps).await?;
         }
         let request = RecoverGroupRequest {
             group_id: lost.group,
@@ -187,15 +190,9 @@ impl Node {
             partition,
             partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
         })?;
-        let all = partition_view
-            .replicas
-            .iter()
-            .chain(&partition_view.target)
-            .chain(&partition_view.leaving);
-        let holders = all.map(|(_, node)| *node).collect();
         Ok(LostGroup {
             group: partition_view.group,
-            holders,
+            holders: partition_view.holders(),
             partition: Some(partition_view.clone()),
         })
     }
@@ -421,14 +418,18 @@ fn best_copy(
     salvage: Option<(String, u64)>,
 ) -> Result<ReplicaCopy, ReplicaError> {
     let (damage, remote_to) = salvage.unzip();
-    let copies = copies::local_copies(node, group, damage, |survey| survey())?;
+    let holders = sources::live_holders(node, group);
+    let copies = copies::local_copies(node, group, damage, &holders)?;
     let Some(best) = copies.into_iter().find(ReplicaCopy::is_usable) else {
         return Err(ReplicaError::State("this node has no readable copy of the log".into()));
     };
     let Some(salvage) = &best.salvage else { return Ok(best) };
     let metadata = node.metadata();
     let settings = metadata.topics.locate(group).map(|(it, ..)| partition_settings(&metadata, it));
-    node.engine().rewrite(group, salvage, &settings.unwrap_or_default(), remote_to.unwrap_or(0))
+    let (settings, remote_to) = (settings.unwrap_or_default(), remote_to.unwrap_or(0));
+    sources::with_sources(node, group, &holders, |sources| {
+        node.engine().rewrite(group, salvage, &settings, remote_to, sources)
+    })
 }
 
 impl Situation {

@@ -12,7 +12,7 @@ pub(super) mod shared_view;
 pub(super) mod tiering;
 pub(super) mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::registry::Registry;
@@ -108,6 +108,12 @@ impl PartitionView {
     pub fn target_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         let placed = if self.target.is_empty() { &self.replicas } else { &self.target };
         placed.iter().map(|(_, node)| *node)
+    }
+
+    /// Returns the nodes that have a replica, including those that it is moving to or from.
+    pub(crate) fn holders(&self) -> BTreeSet<NodeId> {
+        let all = self.replicas.iter().chain(&self.target).chain(&self.leaving);
+        all.map(|(_, node)| *node).collect()
     }
 
     /// The former name of [`PartitionView::target_nodes`].

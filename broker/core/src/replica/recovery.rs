@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_storage::{
-    Compacted, DamagedLog, Gap, HardState, Log, LogReader, LogStart, OpenSealed, Origin,
-    StorageError, StoredEntry,
+    Compacted, DamagedLog, Gap, HardState, Log, LogReader, LogStart, OpenSealed, Source,
+    StorageError, Supply,
 };
 use highwater_wire::internal::{Conflict, CopyHistory, UploadsContinuation};
 
@@ -179,19 +179,29 @@ impl Engine {
     }
 
     /// Reads what a damaged replica still has of another one's `gap`. Blocks.
-    pub(crate) fn intact_entries(
+    pub(crate) fn supply(
         &self,
         group: u64,
         gap: Gap,
         bytes_max: u64,
-    ) -> Result<(Vec<StoredEntry>, Origin), StorageError> {
+    ) -> Result<Supply, StorageError> {
         let (disk, dir) = (self.disk(), self.group_dir(group));
         let named = ReplicaFiles::new(Arc::clone(disk), &dir).named_logs()?;
-        DamagedLog::open(Arc::clone(disk), &dir, &named)?.entries(gap, bytes_max)
+        let mut supply =
+            DamagedLog::open(Arc::clone(disk), &dir, &named)?.supply(gap, bytes_max)?;
+        if let Supply::Entries(_, origin) = &mut supply {
+            let saved = unless_corrupt(self.journal_record(group).map(|saved| saved.state))?;
+            origin.committed = saved.map_or(0, |state| state.commit);
+        }
+        Ok(supply)
     }
 
     /// Surveys a replica that has failed. Blocks while it reads all of it.
-    pub(crate) fn survey(&self, context: &SalvageContext) -> Result<Salvage, StorageError> {
+    pub(crate) fn survey(
+        &self,
+        context: &SalvageContext,
+        sources: &[Source<'_>],
+    ) -> Result<Salvage, StorageError> {
         let saved = unless_corrupt(self.journal_record(context.group).map(Some))?;
         let mut dir = self.group_dir(context.group);
         if self.is_of_other_topic(&dir, &context.topic_id)? {
@@ -199,7 +209,7 @@ impl Engine {
             dir.push("none");
         }
         let files = ReplicaFiles::new(Arc::clone(self.disk()), &dir);
-        Salvage::survey(&files, &saved.unwrap_or_default(), context)
+        Salvage::survey(&files, &saved.unwrap_or_default(), context, sources)
     }
 
     /// Whether a whole directory, and not only its `replica` file, is another topic's. Two histories
@@ -312,6 +322,7 @@ impl Engine {
         salvage: &Salvage,
         settings: &PartitionSettings,
         remote_to: u64,
+        sources: &[Source<'_>],
     ) -> Result<ReplicaCopy, ReplicaError> {
         let (disk, staging) = (&**self.disk(), self.staging_dir(group));
         let space = disk.space(&self.groups_dir()).ok().flatten();
@@ -324,7 +335,7 @@ impl Engine {
         }
         clear(disk, &staging)?;
         let config = CoreConfig { dir: staging.clone(), ..self.core_config(group, settings, None) };
-        if let Err(error) = salvage.rewrite(&config, remote_to) {
+        if let Err(error) = salvage.rewrite(&config, remote_to, sources) {
             clear(disk, &staging)?;
             return Err(error.into());
         }

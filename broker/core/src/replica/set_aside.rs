@@ -2,7 +2,7 @@
 //! conflict with their group. It modifies none of them.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -66,6 +66,25 @@ impl Engine {
         let end =
             Log::peek_end(&**self.disk(), &self.inner.config.dir.join(&copy.directory)).ok()?;
         Some((end.prev_term, end.next_offset))
+    }
+
+    /// Whether a copy has a committed event at any of `offsets`. Blocks.
+    pub(crate) fn has_events(
+        &self,
+        copy: &RetiredCopy,
+        offsets: Range<u64>,
+    ) -> Result<bool, StorageError> {
+        let mut next = Some(offsets.start);
+        while let Some(from) = next.filter(|from| *from < offsets.end) {
+            let batches;
+            (batches, next) = self.read_retired(copy, from)?;
+            let mut headers = batches.iter().filter_map(|batch| BatchHeader::read(batch).ok());
+            if headers.any(|it| it.record_count > 0 && it.base_offset.unsigned_abs() < offsets.end)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Reads a copy's committed batches that end after offset `from`. Blocks.

@@ -1408,7 +1408,7 @@ impl ClassicPhase {
 }
 /// A partition is about to be recovered from one copy. Applying the command twice has no further
 /// effect.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecordRecovery {
     /// The partition's Raft group.
     #[prost(uint64, tag = "1")]
@@ -1419,6 +1419,9 @@ pub struct RecordRecovery {
     /// The copy's end offset. New events reuse the offsets from here on.
     #[prost(uint64, tag = "3")]
     pub end_offset: u64,
+    /// The earlier offsets that a salvage leaves without events. Feature level 9.
+    #[prost(message, repeated, tag = "4")]
+    pub gaps: ::prost::alloc::vec::Vec<super::super::v1::LostOffsets>,
 }
 /// The history in a metadata snapshot.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4514,7 +4517,7 @@ pub struct FetchEntriesResponse {
     /// The last entry known to be committed.
     #[prost(uint64, tag = "4")]
     pub committed_index: u64,
-    /// Index of the first entry that this replica retains.
+    /// If this is above the requested one, the replica has deleted or lost the entries before it.
     #[prost(uint64, tag = "5")]
     pub first_index: u64,
 }

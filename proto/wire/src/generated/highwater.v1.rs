@@ -2981,6 +2981,150 @@ pub mod group_service_client {
         }
     }
 }
+/// Lists the surviving copies of a Raft group, or recovers it.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveryServiceRecoverRequest {
+    /// The group, and the node to recover from.
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<RecoverRequest>,
+    /// A listing reports the plans that follow from this choice.
+    #[prost(enumeration = "UploadsChoice", tag = "2")]
+    pub uploads: i32,
+}
+/// The copies that existed before any recovery.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoveryServiceRecoverResponse {
+    /// The copies on nodes.
+    #[prost(message, optional, tag = "1")]
+    pub replicas: ::core::option::Option<RecoverResponse>,
+    /// Absent if the partition has no manifest in the store, or `store_error` is set.
+    #[prost(message, optional, tag = "2")]
+    pub uploaded: ::core::option::Option<UploadedCopy>,
+    /// Why the store's contents are unknown; empty if they are known, or the topic is not tiered.
+    #[prost(string, tag = "3")]
+    pub store_error: ::prost::alloc::string::String,
+    /// One for each node with a copy that is readable or can be salvaged. For the metadata, only
+    /// copies that are damaged or in conflict have one.
+    #[prost(message, repeated, tag = "4")]
+    pub plans: ::prost::alloc::vec::Vec<RecoveryPlan>,
+    /// For a listing of the metadata's copies: what the responding node's metadata lacks.
+    #[prost(message, repeated, tag = "5")]
+    pub unknown_uploads: ::prost::alloc::vec::Vec<UnknownUploads>,
+}
+/// A partition's newest history in the object store.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadedCopy {
+    /// The first offset.
+    #[prost(int64, tag = "1")]
+    pub start_offset: i64,
+    /// The offset after the last uploaded record.
+    #[prost(int64, tag = "2")]
+    pub end_offset: i64,
+    /// The size of its objects.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// The leader epoch of the last record.
+    #[prost(uint64, tag = "4")]
+    pub leader_epoch: u64,
+}
+/// What a recovery from one node does.
+#[derive(Eq, Hash)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoveryPlan {
+    /// The node.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The offset of the first new record.
+    #[prost(int64, tag = "2")]
+    pub end_offset: i64,
+    /// Whether the partition continues from the store instead of the node's copy.
+    #[prost(bool, tag = "3")]
+    pub continues_uploads: bool,
+    /// Describes what is given up or damaged.
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why the recovery fails with this request's choice; empty if it can proceed.
+    #[prost(string, tag = "5")]
+    pub obstacle: ::prost::alloc::string::String,
+    /// Whether the copy is damaged, so that only its intact part is kept.
+    #[prost(bool, tag = "6")]
+    pub is_salvage: bool,
+    /// The offsets whose events a salvage loses. Readers get a gap there.
+    #[prost(message, repeated, tag = "7")]
+    pub lost: ::prost::alloc::vec::Vec<LostOffsets>,
+    /// The offsets of transactions whose outcome a salvage cannot tell. They become gaps too.
+    #[prost(message, repeated, tag = "8")]
+    pub withheld: ::prost::alloc::vec::Vec<LostOffsets>,
+    /// Set if the copies conflict: the first offset at which they may differ.
+    #[prost(int64, optional, tag = "9")]
+    pub conflict_offset: ::core::option::Option<i64>,
+    /// Whether the node's replica is the leader of a majority, which keeps serving.
+    #[prost(bool, tag = "10")]
+    pub is_serving: bool,
+}
+/// The offsets start \<= offset \< end.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostOffsets {
+    /// First offset in the range.
+    #[prost(int64, tag = "1")]
+    pub start: i64,
+    /// First offset after the range.
+    #[prost(int64, tag = "2")]
+    pub end: i64,
+}
+/// Partitions that have objects in the store, but are not in the metadata.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnknownUploads {
+    /// The topic's ID.
+    #[prost(string, tag = "1")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// Its name; empty if no manifest can be read.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partitions.
+    #[prost(uint32, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+}
+/// What a recovery does if it cannot keep both the chosen replica's events and all uploaded ones.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UploadsChoice {
+    /// It fails.
+    Unspecified = 0,
+    /// It gives up the uploads that cannot be read, or that conflict with the replica.
+    Abandon = 1,
+    /// It continues from the uploads that can be read, and sets a conflicting replica aside.
+    Prefer = 2,
+}
+impl UploadsChoice {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "UPLOADS_CHOICE_UNSPECIFIED",
+            Self::Abandon => "UPLOADS_CHOICE_ABANDON",
+            Self::Prefer => "UPLOADS_CHOICE_PREFER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UPLOADS_CHOICE_UNSPECIFIED" => Some(Self::Unspecified),
+            "UPLOADS_CHOICE_ABANDON" => Some(Self::Abandon),
+            "UPLOADS_CHOICE_PREFER" => Some(Self::Prefer),
+            _ => None,
+        }
+    }
+}
 /// Creates a topic.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicServiceCreateRequest {
@@ -4948,150 +5092,6 @@ impl DeadLetterAction {
         }
     }
 }
-/// Lists the surviving copies of a Raft group, or recovers it.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecoveryServiceRecoverRequest {
-    /// The group, and the node to recover from.
-    #[prost(message, optional, tag = "1")]
-    pub target: ::core::option::Option<RecoverRequest>,
-    /// A listing reports the plans that follow from this choice.
-    #[prost(enumeration = "UploadsChoice", tag = "2")]
-    pub uploads: i32,
-}
-/// The copies that existed before any recovery.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RecoveryServiceRecoverResponse {
-    /// The copies on nodes.
-    #[prost(message, optional, tag = "1")]
-    pub replicas: ::core::option::Option<RecoverResponse>,
-    /// Absent if the partition has no manifest in the store, or `store_error` is set.
-    #[prost(message, optional, tag = "2")]
-    pub uploaded: ::core::option::Option<UploadedCopy>,
-    /// Why the store's contents are unknown; empty if they are known, or the topic is not tiered.
-    #[prost(string, tag = "3")]
-    pub store_error: ::prost::alloc::string::String,
-    /// One for each node with a copy that is readable or can be salvaged. For the metadata, only
-    /// copies that are damaged or in conflict have one.
-    #[prost(message, repeated, tag = "4")]
-    pub plans: ::prost::alloc::vec::Vec<RecoveryPlan>,
-    /// For a listing of the metadata's copies: what the responding node's metadata lacks.
-    #[prost(message, repeated, tag = "5")]
-    pub unknown_uploads: ::prost::alloc::vec::Vec<UnknownUploads>,
-}
-/// A partition's newest history in the object store.
-#[non_exhaustive]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UploadedCopy {
-    /// The first offset.
-    #[prost(int64, tag = "1")]
-    pub start_offset: i64,
-    /// The offset after the last uploaded record.
-    #[prost(int64, tag = "2")]
-    pub end_offset: i64,
-    /// The size of its objects.
-    #[prost(uint64, tag = "3")]
-    pub bytes: u64,
-    /// The leader epoch of the last record.
-    #[prost(uint64, tag = "4")]
-    pub leader_epoch: u64,
-}
-/// What a recovery from one node does.
-#[derive(Eq, Hash)]
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RecoveryPlan {
-    /// The node.
-    #[prost(uint64, tag = "1")]
-    pub node_id: u64,
-    /// The offset of the first new record.
-    #[prost(int64, tag = "2")]
-    pub end_offset: i64,
-    /// Whether the partition continues from the store instead of the node's copy.
-    #[prost(bool, tag = "3")]
-    pub continues_uploads: bool,
-    /// Describes what is given up or damaged.
-    #[prost(string, repeated, tag = "4")]
-    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Why the recovery fails with this request's choice; empty if it can proceed.
-    #[prost(string, tag = "5")]
-    pub obstacle: ::prost::alloc::string::String,
-    /// Whether the copy is damaged, so that only its intact part is kept.
-    #[prost(bool, tag = "6")]
-    pub is_salvage: bool,
-    /// The offsets whose events a salvage loses. Readers get a gap there.
-    #[prost(message, repeated, tag = "7")]
-    pub lost: ::prost::alloc::vec::Vec<LostOffsets>,
-    /// The offsets of transactions whose outcome a salvage cannot tell. They become gaps too.
-    #[prost(message, repeated, tag = "8")]
-    pub withheld: ::prost::alloc::vec::Vec<LostOffsets>,
-    /// Set if the copies conflict: the first offset at which they may differ.
-    #[prost(int64, optional, tag = "9")]
-    pub conflict_offset: ::core::option::Option<i64>,
-    /// Whether the node's replica is the leader of a majority, which keeps serving.
-    #[prost(bool, tag = "10")]
-    pub is_serving: bool,
-}
-/// The offsets start \<= offset \< end.
-#[non_exhaustive]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LostOffsets {
-    /// First offset in the range.
-    #[prost(int64, tag = "1")]
-    pub start: i64,
-    /// First offset after the range.
-    #[prost(int64, tag = "2")]
-    pub end: i64,
-}
-/// Partitions that have objects in the store, but are not in the metadata.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UnknownUploads {
-    /// The topic's ID.
-    #[prost(string, tag = "1")]
-    pub topic_id: ::prost::alloc::string::String,
-    /// Its name; empty if no manifest can be read.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partitions.
-    #[prost(uint32, repeated, tag = "3")]
-    pub partitions: ::prost::alloc::vec::Vec<u32>,
-}
-/// What a recovery does if it cannot keep both the chosen replica's events and all uploaded ones.
-#[non_exhaustive]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum UploadsChoice {
-    /// It fails.
-    Unspecified = 0,
-    /// It gives up the uploads that cannot be read, or that conflict with the replica.
-    Abandon = 1,
-    /// It continues from the uploads that can be read, and sets a conflicting replica aside.
-    Prefer = 2,
-}
-impl UploadsChoice {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "UPLOADS_CHOICE_UNSPECIFIED",
-            Self::Abandon => "UPLOADS_CHOICE_ABANDON",
-            Self::Prefer => "UPLOADS_CHOICE_PREFER",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "UPLOADS_CHOICE_UNSPECIFIED" => Some(Self::Unspecified),
-            "UPLOADS_CHOICE_ABANDON" => Some(Self::Abandon),
-            "UPLOADS_CHOICE_PREFER" => Some(Self::Prefer),
-            _ => None,
-        }
-    }
-}
 /// Selects copies.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5113,7 +5113,7 @@ pub struct ListSetAsideResponse {
 }
 /// One copy of a partition.
 #[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetAsideCopy {
     /// The node that has it.
     #[prost(uint64, tag = "1")]
@@ -5136,6 +5136,9 @@ pub struct SetAsideCopy {
     /// The offset after its last event. Absent if the copy is damaged.
     #[prost(int64, optional, tag = "7")]
     pub end_offset: ::core::option::Option<i64>,
+    /// The gaps that a salvage has left in the partition, and in which the copy has events.
+    #[prost(message, repeated, tag = "8")]
+    pub gaps: ::prost::alloc::vec::Vec<LostOffsets>,
 }
 /// Requests part of a copy.
 #[non_exhaustive]

@@ -1,11 +1,15 @@
 //! Tests of repairing a damaged log from an intact one.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::log::repair::{Origin, Repair};
-use crate::log::salvage::DamagedLog;
+use crate::log::salvage::exchange::{Source, Supply};
+use crate::log::salvage::{DamagedLog, Piece};
 
 /// Creates two identical logs of 40 durable entries in terms 1 and 2. Returns the disk of the one
 /// to damage, and the other (the donor).
@@ -78,19 +82,92 @@ fn logs_with_different_damage_repair_each_other() {
     damage(other_sim, &segments[0], frame(2) + 83);
     damage(other_sim, &segments[1], frame(1) + 20);
     disk.remove_file(&segments[2]).unwrap();
-    let mut repairs = [(disk, other_disk), (other_disk, disk)].map(|(own, source)| {
-        let source = DamagedLog::open(Arc::clone(source), Path::new(DIR), &[]).unwrap();
-        (begin(own, 0).unwrap(), source)
-    });
+    let mut repairs = [(disk, other_disk), (other_disk, disk)]
+        .map(|(own, source)| (begin(own, 0).unwrap(), damaged_log(source)));
     for (repair, source) in &mut repairs {
         assert!(repair.gap().is_some());
         while let Some(gap) = repair.gap() {
-            let (entries, origin) = source.entries(gap, 250).unwrap();
-            assert!(!entries.is_empty(), "{gap:?}");
+            let Ok(Supply::Entries(entries, origin)) = source.supply(gap, 250) else {
+                panic!("{gap:?}")
+            };
             repair.supply(&entries, origin).unwrap();
         }
     }
     assert_eq!([disk, other_disk].map(|it| all(&open(it).0)), [all(expected), all(expected)]);
+}
+
+/// Returns the entries that a walk finds in the first of `logs` with the help of the others, which
+/// know `committed`. Its pieces must cover all of `whole` without a gap.
+fn merged(logs: &[DamagedLog], whole: &Log, committed: u64) -> Vec<StoredEntry> {
+    let fetchers = Vec::from_iter(logs[1..].iter().map(|log| {
+        move |gap| match log.supply(gap, 250).unwrap() {
+            Supply::Entries(entries, it) => {
+                Some(Supply::Entries(entries, Origin { committed, ..it }))
+            }
+            none => Some(none),
+        }
+    }));
+    let sources = Vec::from_iter(fetchers.iter().map(|fetch| fetch as Source<'_>));
+    let end = Piece::Entry(all(whole).pop().unwrap()).end();
+    let (mut at, mut entries) = (whole.start(), Vec::new());
+    let walked = logs[0].walk_filled(at, Some(end), &sources, &mut |piece| {
+        let start = match &piece {
+            Piece::Entry(entry) => (entry.meta.index, entry.base_offset),
+            Piece::Hole(hole) => (hole.indexes.start, hole.offsets.start),
+        };
+        assert_eq!(start, (at.first_index, at.next_offset));
+        assert!(piece.end().prev_term >= at.prev_term);
+        at = piece.end();
+        if let Piece::Entry(entry) = piece {
+            entries.push(entry);
+        }
+        Ok(ControlFlow::Continue(()))
+    });
+    assert_eq!((walked.unwrap(), at), ((), end));
+    entries
+}
+
+fn damaged_log(disk: &Arc<dyn Disk>) -> DamagedLog {
+    DamagedLog::open(Arc::clone(disk), Path::new(DIR), &[]).unwrap()
+}
+
+#[test]
+fn a_filled_walk_has_every_entry_that_any_copy_has() {
+    for seed in 0..100 {
+        let mut random = SmallRng::seed_from_u64(seed);
+        let copies = [1, 1, 1].map(identical_logs);
+        for (sim, disk, _) in &copies {
+            for segment in files(disk, "log") {
+                match random.random_range(0..4) {
+                    0 => disk.remove_file(&segment).unwrap(),
+                    flips => {
+                        (0..flips).for_each(|_| damage(sim, &segment, random.random_range(0..500)))
+                    }
+                }
+            }
+        }
+        let (logs, whole) = (copies.each_ref().map(|it| damaged_log(&it.1)), &copies[0].2);
+        let alone = logs.chunks(1).flat_map(|log| merged(log, whole, 0));
+        let intact: BTreeSet<u64> = alone.map(|entry| entry.meta.index).collect();
+        let mut expected = all(whole);
+        expected.retain(|entry| intact.contains(&entry.meta.index));
+        assert_eq!(merged(&logs, whole, u64::MAX), expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_filled_walk_takes_nothing_from_a_log_that_may_differ() {
+    let (sim, disk, whole) = identical_logs(4);
+    let (_, other_disk) = super::sim(9);
+    // A deposed leader, whose entries after 20 were never committed.
+    let mut other = create(&other_disk);
+    fill(&mut other, 40, 1);
+    sync(&mut other);
+    let at = whole.segments().iter().position(|it| it.first_index > 20).unwrap();
+    damage(&sim, &files(&disk, "log")[at], 128 + 20);
+    let logs = [&disk, &other_disk].map(damaged_log);
+    assert_eq!(merged(&logs, &whole, 20), merged(&logs[..1], &whole, 20));
+    assert_eq!(merged(&logs, &whole, 20).len(), 39);
 }
 
 #[test]

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use highwater_wire::internal::{LogHistoryImage, RecordRecovery};
+use highwater_wire::v1::LostOffsets;
 
 use crate::cluster::GroupId;
 
@@ -29,10 +30,11 @@ pub struct LogHistory {
     global_floor: i64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Recovery {
     leader_epoch: u64,
     end_offset: u64,
+    gaps: Vec<LostOffsets>,
 }
 
 impl LogHistory {
@@ -69,6 +71,13 @@ impl LogHistory {
             .min()
     }
 
+    /// Returns the gaps that any recovery after `recovery_epoch` has left in a partition.
+    pub(crate) fn gaps_since(&self, raft_group: GroupId, recovery_epoch: u64) -> Vec<LostOffsets> {
+        let all = self.recoveries.get(&raft_group).into_iter().flatten();
+        let later = all.filter(|recovery| recovery.leader_epoch > recovery_epoch);
+        later.flat_map(|recovery| &recovery.gaps).copied().collect()
+    }
+
     /// Whether both histories contain the same recoveries.
     pub fn has_same_recoveries(&self, other: &Self) -> bool {
         self.recoveries == other.recoveries
@@ -97,7 +106,7 @@ impl LogHistory {
         record: &RecordRecovery,
         next_producer_id: i64,
     ) {
-        let RecordRecovery { group_id, leader_epoch, end_offset } = *record;
+        let RecordRecovery { group_id, leader_epoch, end_offset, ref gaps } = *record;
         let all = self.recoveries.entry(group_id).or_default();
         // Ignore a retried command.
         if all.iter().any(|recovery| {
@@ -107,7 +116,8 @@ impl LogHistory {
         }
         // Two operators may recover concurrently from different copies, and choose the same epoch.
         let after_last = all.last().map_or(0, |last| last.leader_epoch.saturating_add(1));
-        all.push(Recovery { leader_epoch: leader_epoch.max(after_last), end_offset });
+        let (leader_epoch, gaps) = (leader_epoch.max(after_last), gaps.clone());
+        all.push(Recovery { leader_epoch, end_offset, gaps });
         if all.len() > RECOVERIES_MAX {
             let oldest = all.remove(0);
             all[0].end_offset = all[0].end_offset.min(oldest.end_offset);
@@ -127,10 +137,11 @@ impl LogHistory {
     /// Returns the snapshot form; `None` while empty, so that snapshots match those of older nodes.
     pub(crate) fn to_image(&self) -> Option<LogHistoryImage> {
         let recoveries = self.recoveries.iter().flat_map(|(group_id, all)| {
-            all.iter().map(|&Recovery { leader_epoch, end_offset }| RecordRecovery {
+            all.iter().map(|&Recovery { leader_epoch, end_offset, ref gaps }| RecordRecovery {
                 group_id: *group_id,
                 leader_epoch,
                 end_offset,
+                gaps: gaps.clone(),
             })
         });
         (*self != Self::default()).then(|| LogHistoryImage {
@@ -142,8 +153,12 @@ impl LogHistory {
 
     pub(crate) fn from_image(image: LogHistoryImage) -> Self {
         let mut recoveries: BTreeMap<GroupId, Vec<Recovery>> = BTreeMap::new();
-        for RecordRecovery { group_id, leader_epoch, end_offset } in image.recoveries {
-            recoveries.entry(group_id).or_default().push(Recovery { leader_epoch, end_offset });
+        for RecordRecovery { group_id, leader_epoch, end_offset, gaps } in image.recoveries {
+            recoveries.entry(group_id).or_default().push(Recovery {
+                leader_epoch,
+                end_offset,
+                gaps,
+            });
         }
         Self { recoveries, floors: image.producer_id_floors, global_floor: image.producer_id_floor }
     }
@@ -154,7 +169,8 @@ mod tests {
     use super::*;
 
     fn recover(history: &mut LogHistory, leader_epoch: u64, end_offset: u64) {
-        history.recovered("orders", &RecordRecovery { group_id: 7, leader_epoch, end_offset }, 50);
+        let record = RecordRecovery { group_id: 7, leader_epoch, end_offset, gaps: Vec::new() };
+        history.recovered("orders", &record, 50);
     }
 
     #[test]

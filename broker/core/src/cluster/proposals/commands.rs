@@ -35,6 +35,7 @@ use crate::error::{
     Argument, BrokerError, CapacityLimit, MirrorErrorKind, QueueErrorKind, check_feature_level,
 };
 use crate::open_files;
+use crate::replica::DIGESTS_LEVEL;
 
 /// Timeout for a new topic's leader elections. The topic is created even if they time out.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -466,11 +467,14 @@ impl Node {
         group_id: GroupId,
         leader_epoch: u64,
         end_offset: u64,
+        gaps: Vec<highwater_wire::v1::LostOffsets>,
     ) -> Result<(), BrokerError> {
-        if self.metadata().feature_level < LOG_HISTORY_LEVEL {
-            return Ok(());
-        }
-        let record = internal::RecordRecovery { group_id, leader_epoch, end_offset };
+        let gaps = match self.metadata().feature_level {
+            ..LOG_HISTORY_LEVEL => return Ok(()),
+            LOG_HISTORY_LEVEL..DIGESTS_LEVEL => Vec::new(),
+            DIGESTS_LEVEL.. => gaps,
+        };
+        let record = internal::RecordRecovery { group_id, leader_epoch, end_offset, gaps };
         self.propose_command(command(Command::RecordRecovery(record))).await.map(drop)
     }
 }
@@ -517,6 +521,7 @@ pub(super) fn needed_level(command: &Command) -> u32 {
         Command::SetReplicationRates(_) => THROTTLE_LEVEL,
         Command::SetGroupConfig(change) => group_config::needed_level(change),
         Command::SetClusterConfig(_) => CLUSTER_CONFIG_LEVEL,
+        Command::RecordRecovery(record) if !record.gaps.is_empty() => DIGESTS_LEVEL,
         Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
         Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
         Command::RejectTopic(_) => REJECTED_TOPICS_LEVEL,

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_storage::StorageError;
+use highwater_storage::{Source, StorageError};
 use highwater_wire::internal::{CopyHistory, GetCopiesRequest, GetCopiesResponse};
 use highwater_wire::v1;
 use prost::Message as _;
 
 use super::LostGroup;
+use super::sources::{live_holders, with_sources};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, QueueStart};
@@ -42,7 +43,8 @@ impl FoundCopies {
             (*id, tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok))
         });
         let (own, responses) = futures::join!(node.get_copies(lost.group), join_all(requests));
-        let (mut found, mut histories) = (v1::RecoverResponse::default(), BTreeMap::new());
+        let mut found = v1::RecoverResponse::default();
+        let mut histories: BTreeMap<NodeId, CopyHistory> = BTreeMap::new();
         for (id, response) in [(node.id(), Some(own))].into_iter().chain(responses) {
             match response.filter(|response| !response.awaits_replacement) {
                 Some(response) => {
@@ -56,7 +58,11 @@ impl FoundCopies {
         // A damaged copy reports a position only if it can be salvaged.
         found.copies.sort_by_key(|copy| {
             let rank = (copy.leader_epoch, copy.last_index, copy.damage.is_empty());
-            (std::cmp::Reverse(rank), copy.is_set_aside)
+            let survey = histories.get(&copy.node_id).and_then(|it| it.salvage.as_ref());
+            let gaps = survey.into_iter().flat_map(|it| it.damaged.iter().chain(&it.withheld));
+            let lost: i64 = gaps.map(|gap| gap.end - gap.start).sum();
+            // Every node must list them in the same order, or a dry run would predict nothing.
+            (std::cmp::Reverse(rank), lost, copy.is_set_aside, copy.node_id)
         });
         Self { replicas: found, histories }
     }
@@ -93,13 +99,7 @@ pub(super) async fn shares_metadata(node: &Node) -> bool {
 /// Describes this node's copies to the node that coordinates a recovery. Blocks.
 pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse, StorageError> {
     let damage = node.inner.replicas.lasting_failure(group);
-    let copies = local_copies(node, group, damage, |survey| {
-        // The operator lists the copies more than once, and a request may time out.
-        let cached = node.inner.replicas.survey_of(group);
-        let mut cached = cached.lock();
-        let salvage = cached.clone().map_or_else(survey, Ok)?;
-        Ok(Arc::clone(cached.insert(salvage)))
-    })?;
+    let copies = local_copies(node, group, damage, &live_holders(node, group))?;
     // A recovery has already ended the conflict of a replica that is being replaced.
     let conflict =
         copies.iter().find_map(|copy| copy.conflict).filter(|_| !node.is_replaced(group));
@@ -125,16 +125,13 @@ pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse,
     Ok(GetCopiesResponse { copies: reported.collect(), history, awaits_replacement: false })
 }
 
-/// Reads all of a damaged copy.
-type Survey<'a> = &'a dyn Fn() -> Result<Arc<Salvage>, StorageError>;
-
-/// Returns this node's copies, best first. If its replica has failed with `damage`, `run` gets the
-/// survey that decides whether that must be salvaged. Blocks.
+/// Returns this node's copies, best first. If its replica has failed with `damage`, a survey decides
+/// whether that must be salvaged, with what the copies on `sources` have. Blocks.
 pub(super) fn local_copies(
     node: &Node,
     group: GroupId,
     damage: Option<String>,
-    run: impl FnOnce(Survey<'_>) -> Result<Arc<Salvage>, StorageError>,
+    sources: &[NodeId],
 ) -> Result<Vec<ReplicaCopy>, StorageError> {
     let engine = node.engine();
     let Some(context) = salvage_context(node, group) else { return engine.copies(group) };
@@ -154,7 +151,7 @@ pub(super) fn local_copies(
     if is_readable && engine.journal_record(group).is_ok_and(|saved| saved.is_incomplete()) {
         return Ok(copies);
     }
-    let salvage = match run(&|| engine.survey(&context).map(Arc::new)) {
+    let salvage = match survey(node, &context, sources) {
         Ok(salvage) if is_readable && !salvage.needs_rewrite() => return Ok(copies),
         Ok(salvage) => salvage,
         Err(error @ StorageError::Io { .. }) => return Err(error),
@@ -167,6 +164,24 @@ pub(super) fn local_copies(
     copies.insert(0, ReplicaCopy::salvageable(why, salvage));
     copies.sort_by_key(|copy| std::cmp::Reverse(copy.rank()));
     Ok(copies)
+}
+
+/// Reads all of a damaged copy, unless an earlier survey still holds. The operator lists the copies
+/// more than once, a request may time out, and the rewrite must do what was shown. Blocks.
+fn survey(
+    node: &Node,
+    context: &SalvageContext,
+    nodes: &[NodeId],
+) -> Result<Arc<Salvage>, StorageError> {
+    let cached = node.inner.replicas.survey_of(context.group);
+    let mut cached = cached.lock();
+    if let Some((_, salvage)) = cached.as_ref().filter(|(asked, _)| asked == nodes) {
+        return Ok(Arc::clone(salvage));
+    }
+    let read = |sources: &[Source<'_>]| node.engine().survey(context, sources);
+    let salvage = Arc::new(with_sources(node, context.group, nodes, read)?);
+    *cached = Some((nodes.to_vec(), Arc::clone(&salvage)));
+    Ok(salvage)
 }
 
 /// Returns `None` if this node's metadata does not have the group.

@@ -10,19 +10,17 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_storage::{EntryMeta, Gap, Origin, Repair, StorageError, StoredEntry};
-use highwater_wire::internal::{FetchEntriesRequest, FetchEntriesResponse, LogEntry};
+use highwater_storage::{Repair, StorageError, Supply};
 use highwater_wire::v1::QuarantinedReplica;
 use tokio::sync::Semaphore;
 
 pub(crate) use self::plan::RepairError;
 use self::plan::{Action, FetchFailure, PlanInput, plan};
+use super::sources;
 use crate::backoff::Backoff;
 use crate::cluster::node::Node;
 use crate::cluster::out_of_service::OutOfService;
-use crate::cluster::view::TopicView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
-use crate::error::BrokerError;
 use crate::replica::{Quarantine, ReplicaError};
 
 /// Interval between checks for corrupt replicas.
@@ -35,8 +33,6 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const FULL_DISK_BACKOFFS_MAX: u32 = 30;
 /// Maximum interval between attempts to open a replica after an I/O error.
 const REOPEN_BACKOFF_MAX: Duration = Duration::from_secs(4);
-/// Maximum payload of one `FetchEntries` response. A larger entry is sent alone.
-const FETCH_BYTES: u64 = 2 << 20;
 const SALVAGE_REMEDY: &str = "'broker-cli cluster recover --all' keeps what is intact";
 
 /// Returns the command that ends a quarantine on which no repair works.
@@ -220,7 +216,7 @@ impl Node {
             self.engine().take_out_of_service(group).await;
             self.wait_for_space(group).await;
         }
-        let Ok(_slot) = slots.acquire().await else { return Ok(()) };
+        let mut slot = slots.acquire().await;
         if !self.inner.replicas.is_out_of_service(group) {
             return Ok(());
         }
@@ -239,6 +235,7 @@ impl Node {
             match filled {
                 Ok(count) => {
                     entries += count;
+                    self.inner.replicas.forget_survey(group);
                     let status = "fetching entries from other replicas".to_owned();
                     self.inner.replicas.set_repair_status(group, status);
                 }
@@ -248,7 +245,10 @@ impl Node {
                         // Nothing else would unlock the directory for a recovery.
                         return Err(RepairError::Transient(why));
                     }
+                    // It may wait for good, and must not keep other repairs from starting.
+                    drop(slot);
                     self.back_off(group, &why).await;
+                    slot = slots.acquire().await;
                 }
                 Err(error) => return Err(error),
             }
@@ -286,31 +286,19 @@ impl Node {
             let Some(gap) = repair.gap() else { break };
             let (first, last) = (gap.first_index, gap.end_index - 1);
             tracing::debug!(group, first, last, node, "fetching entries for a repair");
-            let request = FetchEntriesRequest {
-                group_id: group,
-                first_index: gap.first_index,
-                end_index: gap.end_index,
-            };
-            let response = match self.inner.deps.calls.fetch_entries(&address, request).await {
-                Ok(response) => response,
-                Err(error) => {
-                    failures.push((node, FetchFailure::RequestFailed(error.to_string())));
+            let (entries, origin) = match sources::fetch(self, &address, group, gap).await {
+                Ok(Supply::Entries(entries, origin)) => (entries, origin),
+                Ok(Supply::NoneBefore(first_index)) => {
+                    failures.push((node, FetchFailure::Dropped { first_index }));
+                    continue;
+                }
+                Err(why) => {
+                    failures.push((node, FetchFailure::RequestFailed(why)));
                     continue;
                 }
             };
-            if response.first_index > first {
-                failures.push((node, FetchFailure::Dropped { first_index: response.first_index }));
-                continue;
-            }
-            let count = response.entries.len() as u64;
+            let count = entries.len() as u64;
             let supplying = self.run_blocking(move || {
-                let origin = Origin {
-                    last_term: response.last_term,
-                    end_term: response.end_term,
-                    committed: response.committed_index,
-                };
-                let entries: Vec<StoredEntry> =
-                    response.entries.into_iter().map(to_stored_entry).collect();
                 let outcome = repair.supply(&entries, origin);
                 (repair, outcome)
             });
@@ -351,84 +339,5 @@ impl Node {
             // The runtime cancels the task only at shutdown, when this future is no longer polled.
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
-    }
-
-    /// Handles `NodeService.FetchEntries`.
-    pub fn fetch_entries(
-        &self,
-        request: &FetchEntriesRequest,
-    ) -> Result<FetchEntriesResponse, BrokerError> {
-        let gap = Gap { first_index: request.first_index, end_index: request.end_index };
-        let handle = self.engine().get(request.group_id);
-        let first_index = handle.as_ref().map_or(0, |handle| handle.first_index());
-        if gap.first_index < first_index {
-            return Ok(FetchEntriesResponse { first_index, ..FetchEntriesResponse::default() });
-        }
-        let (entries, origin) = match handle {
-            Some(handle) => handle.entries(gap.first_index, gap.end_index, FETCH_BYTES)?,
-            None => intact_entries(self, request.group_id, gap)?,
-        };
-        Ok(FetchEntriesResponse {
-            entries: entries.into_iter().map(to_wire_entry).collect(),
-            last_term: origin.last_term,
-            end_term: origin.end_term,
-            committed_index: origin.committed,
-            first_index,
-        })
-    }
-}
-
-/// Reads from a replica that is damaged too, so that replicas with different damage repair each
-/// other. Blocks.
-fn intact_entries(
-    node: &Node,
-    group: GroupId,
-    gap: Gap,
-) -> Result<(Vec<StoredEntry>, Origin), BrokerError> {
-    let unavailable = |why: String| BrokerError::NotReady { why };
-    let (engine, metadata) = (node.engine(), node.metadata());
-    let is_own = |(topic, ..): (&TopicView, _, _)| {
-        matches!(engine.is_of_other_topic(&engine.group_dir(group), &topic.id), Ok(false))
-    };
-    let is_source = node.inner.replicas.damaged().contains(&group)
-        && !node.is_replaced(group)
-        && (group == METADATA_GROUP || metadata.topics.locate(group).is_some_and(is_own));
-    if !is_source {
-        return Err(unavailable(format!("no replica of group {group} is in service here")));
-    }
-    match engine.intact_entries(group, gap, FETCH_BYTES) {
-        Ok((entries, _)) if entries.is_empty() => {
-            Err(unavailable(format!("this replica lacks entry {} too", gap.first_index)))
-        }
-        read => read.map_err(|error| unavailable(error.to_string())),
-    }
-}
-
-fn to_wire_entry(entry: StoredEntry) -> LogEntry {
-    LogEntry {
-        index: entry.meta.index,
-        term: entry.meta.term,
-        kind: u32::from(entry.meta.kind),
-        offset_span: entry.meta.offset_span,
-        base_offset: entry.base_offset,
-        append_time_ms: entry.meta.append_time_ms,
-        max_timestamp_ms: entry.meta.max_timestamp_ms,
-        payload: entry.payload,
-    }
-}
-
-fn to_stored_entry(entry: LogEntry) -> StoredEntry {
-    StoredEntry {
-        meta: EntryMeta {
-            index: entry.index,
-            term: entry.term,
-            // An out-of-range kind comes from a newer version, and is treated as unknown when read.
-            kind: u8::try_from(entry.kind).unwrap_or(u8::MAX),
-            offset_span: entry.offset_span,
-            append_time_ms: entry.append_time_ms,
-            max_timestamp_ms: entry.max_timestamp_ms,
-        },
-        base_offset: entry.base_offset,
-        payload: entry.payload,
     }
 }

@@ -9,6 +9,8 @@ use super::uploads::plan::RecoveryPlan;
 
 /// The most ranges that a warning names.
 const RANGES_NAMED_MAX: usize = 8;
+/// The most gaps of one recovery that the metadata keeps.
+const GAPS_RECORDED_MAX: usize = 64;
 
 /// What the loss of changes to the metadata may mean for access.
 pub(super) const ACCESS_CHANGES: &str = "authorization may be off again, or revoked users and keys \
@@ -21,6 +23,21 @@ pub struct SalvagePlan {
     pub(super) remote_to: u64,
     pub(super) lost: Vec<LostOffsets>,
     pub(super) withheld: Vec<LostOffsets>,
+}
+
+impl SalvagePlan {
+    /// Returns the offsets that will have no events, in order. The last range may include others.
+    pub(super) fn gaps(&self) -> Vec<LostOffsets> {
+        let mut gaps = [self.lost.as_slice(), &self.withheld].concat();
+        gaps.sort_unstable_by_key(|gap| gap.start);
+        if let (Some(&LostOffsets { end, .. }), true) =
+            (gaps.last(), gaps.len() > GAPS_RECORDED_MAX)
+        {
+            gaps.truncate(GAPS_RECORDED_MAX);
+            gaps[GAPS_RECORDED_MAX - 1].end = end;
+        }
+        gaps
+    }
 }
 
 /// Returns the offset up to which the store would have to replace local records, to fill every gap

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use highwater_storage::StorageError;
 use highwater_wire::internal::inspect_set_aside_request::Request;
 use highwater_wire::internal::{InspectSetAsideRequest, InspectSetAsideResponse, ReplicaState};
 use highwater_wire::v1;
@@ -91,7 +92,7 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
             || (metadata.id_floor > 0
                 && matches!(node.has_abandoned_replica(&metadata, group), Ok(true)))
     };
-    let failed = |error: highwater_storage::StorageError| BrokerError::Internal(error.to_string());
+    let failed = |error: StorageError| BrokerError::Internal(error.to_string());
     let mut copies = engine.retired_copies(is_retired).map_err(failed)?;
     copies.retain(|copy| copy.state.group_id != METADATA_GROUP);
     let mut response = InspectSetAsideResponse::default();
@@ -104,7 +105,8 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
                     || known.is_some_and(|(known, _)| known.name == topic)
             };
             let wanted = copies.iter().filter(is_wanted);
-            response.copies = wanted.map(|copy| describe(node, &metadata, copy)).collect();
+            let described: Result<_, _> = wanted.map(|it| describe(node, &metadata, it)).collect();
+            response.copies = described.map_err(failed)?;
         }
         Some(Request::Read(v1::ReadSetAsideRequest { directory, offset, .. })) => {
             // The client's text never becomes a path.
@@ -139,7 +141,11 @@ fn partition_of<'a>(metadata: &'a Metadata, state: &ReplicaState) -> Option<(&'a
 }
 
 /// Blocks.
-fn describe(node: &Node, metadata: &Metadata, copy: &RetiredCopy) -> v1::SetAsideCopy {
+fn describe(
+    node: &Node,
+    metadata: &Metadata,
+    copy: &RetiredCopy,
+) -> Result<v1::SetAsideCopy, StorageError> {
     let (state, end) = (&copy.state, node.engine().end_of(copy));
     let mut described = v1::SetAsideCopy::default();
     (described.node_id, described.directory) = (node.id(), copy.directory.clone());
@@ -150,6 +156,15 @@ fn describe(node: &Node, metadata: &Metadata, copy: &RetiredCopy) -> v1::SetAsid
             (described.topic, described.topic_id) = (topic.name.clone(), topic.id.clone());
             described.partition = partition;
             let history = &metadata.log_history;
+            for gap in history.gaps_since(state.group_id, end.map_or(0, |(epoch, _)| epoch)) {
+                if node
+                    .engine()
+                    .has_events(copy, gap.start.unsigned_abs()..gap.end.unsigned_abs())?
+                {
+                    described.gaps.push(gap);
+                }
+            }
+            described.gaps.sort_unstable_by_key(|gap| gap.start);
             let truncated =
                 end.and_then(|(epoch, _)| history.truncated_since(state.group_id, epoch));
             state.conflict.map(|conflict| conflict.offset).or(truncated)
@@ -158,5 +173,5 @@ fn describe(node: &Node, metadata: &Metadata, copy: &RetiredCopy) -> v1::SetAsid
     let has_events = |offset: &u64| end.is_none_or(|(_, end_offset)| *offset < end_offset);
     described.lost_offset = lost_offset.filter(has_events).map(u64::cast_signed);
     described.end_offset = end.map(|(_, end_offset)| end_offset.cast_signed());
-    described
+    Ok(described)
 }

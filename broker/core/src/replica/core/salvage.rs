@@ -1,6 +1,7 @@
 //! Rewrites a damaged replica from what is intact, when no other replica can repair it (ADR 131).
 //!
-//! A survey reads the whole copy and decides what is kept. The rewrite goes to a new directory, and
+//! A survey reads the whole copy, asks the other copies for what it lacks, and decides what is kept.
+//! The rewrite goes to a new directory, and
 //! keeps every index and offset: what is lost becomes a loss batch, which readers can tell from the
 //! gaps of compaction. The metadata keeps only its intact prefix, because a later command may
 //! depend on a lost one.
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_storage::{
-    Compacted, DamagedCompacted, DamagedLog, Hole, LogStart, OpenSealed, Piece, SavedState,
+    Compacted, DamagedCompacted, DamagedLog, Hole, LogStart, OpenSealed, Piece, SavedState, Source,
     StorageError, StoredEntry,
 };
 use highwater_wire::internal::{AdvanceLogStart, ReplicaCheckpoint, ReplicaState, SalvageSurvey};
@@ -57,9 +58,9 @@ pub(crate) struct Salvage {
     start: ReplicaCheckpoint,
     /// The `replica` file after the last entry.
     state: ReplicaState,
-    /// The end of the entries that have left a trace in the log's segments, and of all known ones.
-    traced_end: LogStart,
     end: LogStart,
+    /// The indexes that are missing from the compacted part and the log, in order.
+    holes: Vec<Range<u64>>,
     /// The base offsets of the batches that are withheld.
     withheld: BTreeSet<u64>,
     queues_from_end: Vec<u64>,
@@ -98,6 +99,7 @@ impl Salvage {
         files: &ReplicaFiles,
         saved: &SavedState,
         context: &SalvageContext,
+        sources: &[Source<'_>],
     ) -> Result<Self, StorageError> {
         let named = files.named_logs()?;
         let log = DamagedLog::open(Arc::clone(files.disk()), files.dir(), &named)?;
@@ -126,8 +128,8 @@ impl Salvage {
             compacted: None,
             start: empty_checkpoint(start),
             state,
-            traced_end: start,
             end: start,
+            holes: Vec::new(),
             withheld: BTreeSet::new(),
             queues_from_end: context.queues_from_end.clone(),
             report: SalvageSurvey::default(),
@@ -135,9 +137,9 @@ impl Salvage {
             needs_rewrite,
         };
         if context.topic_id.is_empty() {
-            salvage.survey_metadata(files, checkpoints, context, durable_index)?;
+            salvage.survey_metadata(files, checkpoints, context, durable_index, sources)?;
         } else {
-            salvage.survey_partition(files, &checkpoints, durable_index)?;
+            salvage.survey_partition(files, &checkpoints, durable_index, sources)?;
         }
         salvage.needs_rewrite |= salvage.report.lacks_tail;
         salvage.check_invariants();
@@ -174,6 +176,7 @@ impl Salvage {
         mut checkpoints: Vec<ReplicaCheckpoint>,
         context: &SalvageContext,
         durable_index: u64,
+        sources: &[Source<'_>],
     ) -> Result<(), StorageError> {
         checkpoints.retain(|checkpoint| !checkpoint.state_machine.is_empty());
         match (checkpoints.pop(), &context.bootstrap) {
@@ -187,6 +190,10 @@ impl Salvage {
         let (mut end, report) = (position_after(&self.start), &mut self.report);
         report.last_append_time_ms = self.start.append_time_ms;
         self.log.walk(end, &mut |piece| {
+            self.needs_rewrite |= matches!(piece, Piece::Hole(_));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        self.log.walk_filled(end, None, sources, &mut |piece| {
             let Piece::Entry(entry) = &piece else {
                 report.lacks_tail = true;
                 return Ok(ControlFlow::Break(()));
@@ -196,7 +203,7 @@ impl Salvage {
             Ok(ControlFlow::Continue(()))
         })?;
         report.lacks_tail |= durable_index >= end.first_index;
-        (self.traced_end, self.end) = (end, end);
+        self.end = end;
         self.state.applied_index = self.start.index;
         Ok(())
     }
@@ -206,45 +213,47 @@ impl Salvage {
         files: &ReplicaFiles,
         checkpoints: &[ReplicaCheckpoint],
         durable_index: u64,
+        sources: &[Source<'_>],
     ) -> Result<(), StorageError> {
         let disk = Arc::clone(files.disk());
         let compacted = DamagedCompacted::open(disk, files.dir(), self.log.start())?;
         let checkpointed = checkpoints.last().map(position_after);
         let first = self.log.start().or(checkpointed).or(compacted.end()).unwrap_or(self.end);
-        let (mut holes, mut outcomes) = (Vec::new(), Outcomes::default());
-        let (mut end, state, bytes) = (first, &mut self.state, &mut self.bytes);
+        // The log start decides where the new log begins, and so what the other copies must supply.
+        let mut end = first;
         self.log.walk(first, &mut |piece| {
             end = piece.end();
-            outcomes.record(&piece);
             match piece {
-                Piece::Entry(entry) => {
-                    *bytes += entry.payload.len() as u64;
-                    apply_control_entry(state, &entry);
-                }
-                Piece::Hole(hole) => holes.push(hole.offsets),
+                Piece::Entry(entry) => apply_control_entry(&mut self.state, &entry),
+                Piece::Hole(_) => self.needs_rewrite = true,
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        (self.traced_end, self.end) = (end, end);
         // A checkpoint may outlast its segment, and keeps those offsets from being used again.
-        if let Some(hole) = checkpointed.and_then(|later| Hole::between(end, later)) {
-            holes.push(hole.offsets.clone());
-            let hole = Piece::Hole(hole);
-            outcomes.record(&hole);
-            self.end = hole.end();
-        }
-        self.needs_rewrite |= !holes.is_empty();
+        self.end = checkpointed.filter(|it| Hole::between(end, *it).is_some()).unwrap_or(end);
+        self.needs_rewrite |= self.end != end;
         self.report.lacks_tail = durable_index >= self.end.first_index;
         self.choose_start(first, checkpoints, compacted);
 
-        let start = position_after(&self.start);
-        let mut lost = self.survey_compacted(start)?;
-        lost.extend(std::iter::once(start.next_offset..first.next_offset).chain(holes));
+        let (start, mut outcomes) = (position_after(&self.start), Outcomes::default());
+        let mut holes = self.survey_compacted(start)?;
+        self.log.walk_filled(start, Some(self.end), sources, &mut |piece| {
+            outcomes.record(&piece);
+            match piece {
+                Piece::Entry(entry) => {
+                    self.bytes += entry.payload.len() as u64;
+                    apply_control_entry(&mut self.state, &entry);
+                }
+                Piece::Hole(hole) => holes.push(hole),
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
         let state = &mut self.state;
         state.log_start_offset = state.log_start_offset.min(self.end.next_offset);
         state.applied_index = self.end.first_index - 1;
         let retained = local_start_offset(state.log_start_offset, state.remote);
-        for offsets in lost {
+        for Hole { indexes, offsets, .. } in holes {
+            self.holes.push(indexes);
             add_offsets(&mut self.report.damaged, offsets.start.max(retained)..offsets.end);
         }
         for offsets in outcomes.unknown(self.report.lacks_tail) {
@@ -296,14 +305,14 @@ impl Salvage {
         };
     }
 
-    /// Returns the offsets of the holes in the compacted part, which ends at `end`.
-    fn survey_compacted(&mut self, end: LogStart) -> Result<Vec<Range<u64>>, StorageError> {
+    /// Returns the holes in the compacted part, which ends at `end`.
+    fn survey_compacted(&mut self, end: LogStart) -> Result<Vec<Hole>, StorageError> {
         let (mut holes, bytes) = (Vec::new(), &mut self.bytes);
         if let Some(compacted) = &self.compacted {
             compacted.walk(end, &mut |piece| {
                 match piece {
                     Piece::Entry(entry) => *bytes += entry.payload.len() as u64,
-                    Piece::Hole(hole) => holes.push(hole.offsets),
+                    Piece::Hole(hole) => holes.push(hole),
                 }
                 Ok(ControlFlow::Continue(()))
             })?;

@@ -65,10 +65,10 @@ fn salvage(disk: &SimDisk, commit: u64) -> (Salvage, Group) {
     let context =
         SalvageContext { group: GROUP, node: 1, topic_id: "topic".into(), ..Default::default() };
     let files = ReplicaFiles::new(Arc::clone(&original.disk), &original.dir);
-    let salvage = Salvage::survey(&files, &saved, &context).unwrap();
+    let salvage = Salvage::survey(&files, &saved, &context, &[]).unwrap();
     let target = disk.fork(2);
     target.remove_dir_all(&original.dir).unwrap();
-    salvage.rewrite(&config(&target, 2, 0), 0).unwrap();
+    salvage.rewrite(&config(&target, 2, 0), 0, &[]).unwrap();
     let mut group = Group::with_size(1, 0);
     group.members.get_mut(&1).unwrap().disk = target;
     group.recover(1, 9);

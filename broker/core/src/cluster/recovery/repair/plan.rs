@@ -45,7 +45,7 @@ pub(crate) enum RepairError {
 pub(super) enum FetchFailure {
     /// The request failed. The error includes the node's address.
     RequestFailed(String),
-    /// Its log starts after the start of the gap.
+    /// It has deleted or lost the first entries of the gap.
     Dropped { first_index: u64 },
     /// Its log does not reach the gap yet.
     Behind,
@@ -83,12 +83,12 @@ pub(super) fn repair_sources(
 }
 
 /// Classifies a round in which no node filled the gap. The error is permanent only if every node
-/// has already deleted the entries.
+/// has deleted or lost the entries.
 pub(super) fn classify_fetch_failures(failures: &[(NodeId, FetchFailure)]) -> RepairError {
     let describe = |(node, failure): &(NodeId, FetchFailure)| match failure {
         FetchFailure::RequestFailed(error) => error.clone(),
         FetchFailure::Dropped { first_index } => {
-            format!("node {node} only has entries from index {first_index}")
+            format!("node {node} lacks the entries before index {first_index}")
         }
         FetchFailure::Behind => format!("node {node} has none of the missing entries"),
         FetchFailure::Rejected(error) => format!("node {node}: {error}"),
@@ -184,7 +184,8 @@ mod tests {
     #[test]
     fn gap_is_unrepairable_only_if_all_sources_dropped_its_entries() {
         let dropped = |node| (node, FetchFailure::Dropped { first_index: 90 });
-        let both = "node 2 only has entries from index 90; node 3 only has entries from index 90";
+        let both =
+            "node 2 lacks the entries before index 90; node 3 lacks the entries before index 90";
         assert_eq!(
             classify_fetch_failures(&[dropped(2), dropped(3)]),
             RepairError::Permanent(both.into())
@@ -194,7 +195,7 @@ mod tests {
             (FetchFailure::Behind, "node 3 has none of the missing entries"),
             (FetchFailure::Rejected("another term".into()), "node 3: another term"),
         ] {
-            let why = format!("node 2 only has entries from index 90; {why}");
+            let why = format!("node 2 lacks the entries before index 90; {why}");
             assert_eq!(
                 classify_fetch_failures(&[dropped(2), (3, failure)]),
                 RepairError::Transient(why)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_storage::{
-    Compacted, EntryMeta, Hole, Log, LogStart, Piece, StorageError, StoredEntry,
+    Compacted, EntryMeta, Hole, Log, LogStart, Piece, Source, StorageError, StoredEntry,
 };
 use highwater_wire::batch;
 use highwater_wire::internal::{QueueChange, QueuesEntry, ReplicaCheckpoint};
@@ -30,7 +30,12 @@ struct Writer<'a> {
 impl Salvage {
     /// Writes the replica to the configured directory, which must not exist. Its records below
     /// `remote_to` will be read from the object store.
-    pub(crate) fn rewrite(&self, config: &CoreConfig, remote_to: u64) -> Result<(), StorageError> {
+    pub(crate) fn rewrite(
+        &self,
+        config: &CoreConfig,
+        remote_to: u64,
+        sources: &[Source<'_>],
+    ) -> Result<(), StorageError> {
         let (dir, start) = (&config.dir, position_after(&self.start));
         // The digests describe the entries as they were, and a snapshot's fields are outdated.
         let derived =
@@ -45,26 +50,29 @@ impl Salvage {
         };
         let (log, ref files) = config.create_log(dir, start, self.names_log)?;
         files.store_checkpoint(&checkpoint)?;
-        self.rewrite_compacted(config, start)?;
+        let mut holes = self.rewrite_compacted(config, start)?;
 
         let mut writer = Writer { log, files, derived };
-        self.log.walk(start, &mut |piece| {
-            if piece.end().first_index > self.traced_end.first_index {
+        self.log.walk_filled(start, Some(self.end), sources, &mut |piece| {
+            if piece.end().first_index > self.end.first_index {
                 return Ok(ControlFlow::Break(()));
             }
             match piece {
                 Piece::Entry(entry) if self.is_withheld(&entry) => writer.fill(&withheld(&entry)),
                 Piece::Entry(entry) => writer.append(entry),
-                Piece::Hole(hole) => writer.fill(&hole),
+                Piece::Hole(hole) => {
+                    holes.push(hole.indexes.clone());
+                    writer.fill(&hole)
+                }
             }
             .map(ControlFlow::Continue)
         })?;
-        if let Some(hole) = Hole::between(writer.end(), self.end) {
-            writer.fill(&hole)?;
-        }
+        // The operator has agreed to the survey's losses, and to no others.
         let end = writer.end();
-        if (end.first_index, end.next_offset) != (self.end.first_index, self.end.next_offset) {
-            let detail = "the damaged copy has changed since it was surveyed".to_owned();
+        if holes != self.holes
+            || (end.first_index, end.next_offset) != (self.end.first_index, self.end.next_offset)
+        {
+            let detail = "the copies have changed since they were surveyed; try again".to_owned();
             return Err(StorageError::Corrupt {
                 path: dir.clone(),
                 index: end.first_index,
@@ -86,12 +94,17 @@ impl Salvage {
         entry.meta.offset_span > 0 && self.withheld.contains(&entry.base_offset)
     }
 
-    fn rewrite_compacted(&self, config: &CoreConfig, end: LogStart) -> Result<(), StorageError> {
-        let Some(damaged) = &self.compacted else { return Ok(()) };
+    /// Returns the indexes of its holes.
+    fn rewrite_compacted(
+        &self,
+        config: &CoreConfig,
+        end: LogStart,
+    ) -> Result<Vec<Range<u64>>, StorageError> {
+        let Some(damaged) = &self.compacted else { return Ok(Vec::new()) };
         let (disk, open_sealed) = (Arc::clone(&config.disk), config.log.open_sealed.clone());
         let mut compacted = Compacted::open(disk, &config.dir, open_sealed)?;
         let mut writer = compacted.reader().writer(config.log.segment_bytes);
-        let mut append_time_ms = 0;
+        let (mut append_time_ms, mut holes) = (0, Vec::new());
         damaged.walk(end, &mut |piece| {
             match piece {
                 Piece::Entry(entry) => {
@@ -100,12 +113,14 @@ impl Salvage {
                 }
                 Piece::Hole(hole) => {
                     losses(&hole, append_time_ms).try_for_each(|loss| writer.append(&loss))?;
+                    holes.push(hole.indexes);
                 }
             }
             Ok(ControlFlow::Continue(()))
         })?;
         // The next compaction starts from the beginning, and finds the tombstones' horizons again.
-        compacted.install(&mut writer.finish(end, 0, i64::MAX)?)
+        compacted.install(&mut writer.finish(end, 0, i64::MAX)?)?;
+        Ok(holes)
     }
 }
 

@@ -8,8 +8,8 @@ mod diagnosis;
 pub mod format;
 pub mod inventory;
 mod memory;
-#[cfg(feature = "s3")]
 pub mod rebuild;
+#[cfg(feature = "s3")]
 mod s3;
 mod store;
 #[cfg(test)]

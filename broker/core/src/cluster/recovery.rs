@@ -418,7 +418,9 @@ fn best_copy(
     salvage: Option<(String, u64)>,
 ) -> Result<ReplicaCopy, ReplicaError> {
     let (damage, remote_to) = salvage.unzip();
-    let holders = sources::live_holders(node, group);
+    // If a node that the plan relies on has stopped, the rewrite must fail instead of losing more.
+    let surveyed = node.inner.replicas.survey_of(group).lock().clone();
+    let holders = surveyed.map_or_else(|| sources::live_holders(node, group), |(asked, _)| asked);
     let copies = copies::local_copies(node, group, damage, &holders)?;
     let Some(best) = copies.into_iter().find(ReplicaCopy::is_usable) else {
         return Err(ReplicaError::State("this node has no readable copy of the log".into()));

@@ -86,7 +86,8 @@ impl DamagedLog {
         sources: &[Source<'_>],
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
-        let mut walk = FilledWalk { at: from, sources: sources.to_vec(), visit, has_ended: false };
+        let sources = sources.iter().copied().map(Some).collect();
+        let mut walk = FilledWalk { at: from, sources, visit, has_ended: false };
         // The end of the pieces so far. A hole waits for the next entry whose term is known.
         let mut end = from;
         self.walk(from, &mut |piece| {
@@ -114,8 +115,8 @@ fn known_position(piece: &Piece) -> Option<(u64, u64)> {
 struct FilledWalk<'a, 'b> {
     /// The position after the last visited piece.
     at: LogStart,
-    /// Those that have always responded so far.
-    sources: Vec<Source<'a>>,
+    /// One that has failed to respond is not asked again.
+    sources: Vec<Option<Source<'a>>>,
     visit: Visit<'b>,
     has_ended: bool,
 }
@@ -136,43 +137,42 @@ impl FilledWalk<'_, '_> {
         (anchor_index, anchor_term): (u64, u64),
     ) -> Result<(), StorageError> {
         let limit = LogStart { prev_term: anchor_term, ..end };
-        let (mut wanted, mut source) = (self.at.first_index, 0);
-        // The lowest index at which a source that lacks `wanted` continues.
-        let mut resume_at = end.first_index;
-        while wanted < end.first_index && !self.has_ended {
-            let Some(fetch) = self.sources.get(source) else {
-                (wanted, source, resume_at) = (resume_at, 0, end.first_index);
-                continue;
-            };
-            match fetch(Gap { first_index: wanted, end_index: anchor_index + 1 }) {
-                None => _ = self.sources.remove(source),
-                Some(Supply::NoneBefore(index)) => {
-                    (source, resume_at) = (source + 1, resume_at.min(index.max(wanted + 1)));
-                }
-                Some(Supply::Entries(entries, origin)) => {
-                    for entry in entries {
-                        // A log that has an entry of a term equals that term's leader's up to there.
-                        let is_lost_entry = entry.meta.index <= origin.committed
-                            || [origin.last_term, Some(entry.meta.term)]
-                                .contains(&Some(anchor_term));
-                        if !is_lost_entry || !self.accept(entry, limit)? {
-                            break;
-                        }
-                    }
-                    match self.at.first_index > wanted {
-                        true => {
-                            (wanted, source, resume_at) = (self.at.first_index, 0, end.first_index)
-                        }
-                        false => source += 1,
-                    }
-                }
-            }
+        let mut gap = Gap { first_index: self.at.first_index, end_index: anchor_index + 1 };
+        while gap.first_index < end.first_index && !self.has_ended {
+            gap.first_index = self.fetch(gap, limit)?;
         }
         let end = LogStart { prev_term: end.prev_term.max(self.at.prev_term), ..end };
         match Hole::between(self.at, end) {
             Some(hole) => self.visit(Piece::Hole(Hole { kind, ..hole })),
             None => Ok(()),
         }
+    }
+
+    /// Visits what the first source has of `gap`, whose last entry has the term of `limit`. Returns
+    /// the index to ask for next.
+    fn fetch(&mut self, gap: Gap, limit: LogStart) -> Result<u64, StorageError> {
+        let mut next = limit.first_index;
+        for at in 0..self.sources.len() {
+            match self.sources[at].and_then(|source| source(gap)) {
+                None => self.sources[at] = None,
+                Some(Supply::NoneBefore(index)) => next = next.min(index.max(gap.first_index + 1)),
+                Some(Supply::Entries(entries, origin)) => {
+                    for entry in entries {
+                        // A log with an entry of some term equals that term's leader's up to there.
+                        let is_lost_entry = entry.meta.index <= origin.committed
+                            || entry.meta.term == limit.prev_term
+                            || origin.last_term == Some(limit.prev_term);
+                        if !is_lost_entry || !self.accept(entry, limit)? {
+                            break;
+                        }
+                    }
+                    if self.at.first_index > gap.first_index {
+                        return Ok(self.at.first_index);
+                    }
+                }
+            }
+        }
+        Ok(next)
     }
 
     /// Visits an entry, and the hole before it, unless it does not fit before `limit`.

@@ -1,10 +1,9 @@
 //! Rewrites a damaged replica from what is intact, when no other replica can repair it (ADR 131).
 //!
 //! A survey reads the whole copy, asks the other copies for what it lacks, and decides what is kept.
-//! The rewrite goes to a new directory, and
-//! keeps every index and offset: what is lost becomes a loss batch, which readers can tell from the
-//! gaps of compaction. The metadata keeps only its intact prefix, because a later command may
-//! depend on a lost one.
+//! The rewrite goes to a new directory, and keeps every index and offset: what is lost becomes a loss
+//! batch, which readers can tell from the gaps of compaction. The metadata keeps only its intact
+//! prefix, because a later command may depend on a lost one.
 
 mod rewrite;
 mod transactions;

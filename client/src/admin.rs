@@ -377,6 +377,16 @@ impl Admin {
         .await
     }
 
+    pub(crate) fn report_lost_events(&self, topic: &str, partition: u32, batches: &[bytes::Bytes]) {
+        crate::lost_events::report(
+            self.client.shared.config.on_lost_events,
+            topic,
+            partition,
+            0,
+            batches,
+        );
+    }
+
     pub(crate) async fn fetch_with(
         &self,
         topic: &str,

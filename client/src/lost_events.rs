@@ -6,8 +6,6 @@ use std::ops::Range;
 use bytes::Bytes;
 use highwater_wire::batch::{BatchHeader, is_loss};
 
-use crate::admin::Admin;
-
 /// Offsets that a reader skips because their events were damaged, and could not be recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -28,12 +26,6 @@ impl fmt::Display for LostEvents {
             1 => write!(formatter, "the event at offset {start} to damage"),
             _ => write!(formatter, "the events at offsets {start} to {} to damage", end - 1),
         }
-    }
-}
-
-impl Admin {
-    pub(crate) fn report_lost_events(&self, topic: &str, partition: u32, batches: &[Bytes]) {
-        report(self.client.shared.config.on_lost_events, topic, partition, 0, batches);
     }
 }
 

@@ -168,7 +168,8 @@ impl Repair {
     ///
     /// `origin` must be read from the source log after the entries, while it still holds them.
     /// Returns `Corrupt` if they are not the lost entries: the segment's rebuild may restart, and the
-    /// caller should try another replica.
+    /// caller should try another replica. If no gap is left after an error, the repair itself has
+    /// failed, as [`Self::begin`] may.
     pub fn supply(&mut self, entries: &[StoredEntry], origin: Origin) -> Result<(), StorageError> {
         let Some((gap, anchor)) = self.gap else { return Ok(()) };
         // Validate every batch, since each may come from a different replica.
@@ -185,11 +186,9 @@ impl Repair {
         }
         let outcome = self.try_supply(gap, anchor, entries, origin);
         if let Err(StorageError::Corrupt { .. }) = &outcome {
-            self.rebuild = None;
-            self.gap = None;
-            self.advance()?;
+            (self.rebuild, self.gap) = (None, None);
         }
-        outcome
+        self.advance().and(outcome)
     }
 
     fn try_supply(
@@ -233,7 +232,7 @@ impl Repair {
             return mismatch(gap.end_index - 1, "does not connect to the intact entry after it");
         }
         self.gap = None;
-        self.advance()
+        Ok(())
     }
 
     /// Advances to the next gap, or to the end of the log.

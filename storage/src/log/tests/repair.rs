@@ -191,6 +191,17 @@ fn lost_tail_cannot_be_repaired() {
 }
 
 #[test]
+fn lost_tail_behind_a_gap_ends_the_repair() {
+    let (sim, disk, donor) = identical_logs(3);
+    let mut segments = files(&disk, "log");
+    disk.remove_file(&segments.pop().unwrap()).unwrap();
+    damage(&sim, segments.last().unwrap(), 128 + 83);
+    let mut repair = begin(&disk, 40).unwrap();
+    assert!(fill_gaps(&mut repair, &donor, 40).unwrap_err().is_corrupt());
+    assert_eq!(repair.gap(), None, "no other replica can help");
+}
+
+#[test]
 fn gap_before_a_damaged_header_accepts_only_committed_entries() {
     let (sim, disk, donor) = identical_logs(3);
     let segments = files(&disk, "log");

@@ -307,6 +307,9 @@ impl Node {
             match outcome {
                 Ok(()) if count > 0 => return (repair, Ok(count)),
                 Ok(()) => failures.push((node, FetchFailure::Behind)),
+                Err(error) if repair.gap().is_none() => {
+                    return (repair, Err(plan::classify_scan_failure(&error.into())));
+                }
                 // Another replica may have the right ones.
                 Err(error) => failures.push((node, FetchFailure::Rejected(error.to_string()))),
             }

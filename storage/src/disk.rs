@@ -25,7 +25,7 @@ use crate::error::{IoContext, StorageError};
 pub use journaled::Replayed;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use journaled::fuzzing::append_journal;
-pub(crate) use journaled::{FileAppends, replay_file};
+pub(crate) use journaled::{FileAppends, replay, replay_file};
 pub use journaled::{JournaledDisk, Unsynced};
 pub use real::RealDisk;
 #[doc(hidden)]

@@ -30,6 +30,8 @@ pub use hard_state::{HardState, HardStateJournal, JournalSyncPoint, ReplicaProgr
 #[doc(hidden)]
 pub use hard_state::{LogMark, Run, Runs, StoredHardStates};
 pub use identity::{DirLock, Identity};
+#[doc(hidden)]
+pub use log::replay::replay_into_segments;
 pub use log::{
     Compacted, CompactedManifest, CompactedReader, CompactedReceiver, CompactedSegment,
     CompactedWriter, DroppedSegments, DurableFloor, DurablePosition, EntryMeta, Epoch, FileRange,

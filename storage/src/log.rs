@@ -18,6 +18,7 @@ mod prefix;
 mod reader;
 mod recovery;
 mod repair;
+pub(crate) mod replay;
 pub(crate) mod salvage;
 mod scan;
 mod scrub;

@@ -47,7 +47,7 @@ use journal::{Append, Journal};
 use load::Load;
 use record::STEP_BYTES;
 pub use replay::Replayed;
-pub(crate) use replay::{FileAppends, replay_file};
+pub(crate) use replay::{FileAppends, replay, replay_file};
 use write_behind::WriteBehind;
 
 const FILE_NAMES: [&str; 2] = ["appends-a.journal", "appends-b.journal"];
@@ -91,7 +91,7 @@ impl JournaledDisk {
     /// The first step of [`Self::open`], which leaves the journal's files unchanged.
     #[doc(hidden)]
     pub fn replay(inner: &dyn Disk, root: &Path) -> Result<Replayed, StorageError> {
-        replay::replay(inner, root)
+        replay(inner, root, |_, _, _| Ok(false))
     }
 
     /// The second step of [`Self::open`], which empties or creates both halves.

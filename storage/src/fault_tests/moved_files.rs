@@ -53,6 +53,38 @@ fn no_failed_call_of_starts_without_a_segment_loses_anything() {
 }
 
 #[test]
+fn another_machines_journal_changes_no_segment() {
+    let root = Path::new(ROOT);
+    let [own, other] = [1, 2].map(|seed| {
+        let sim = SimDisk::new(seed);
+        let start = LogStart { first_index: 1, prev_term: 0, next_offset: 0 };
+        for log in 0..LOGS {
+            Log::create_salted(Arc::new(sim.clone()), &dir(log), start, options(), seed).unwrap();
+        }
+        let (mut node, mut acknowledged) = (Node::start(&sim).unwrap(), Acknowledged::default());
+        node.vote(&mut acknowledged).unwrap();
+        node.append(ENTRIES, &mut acknowledged).unwrap();
+        sim.fork(seed)
+    });
+    let contents = |sim: &SimDisk, path: &Path| {
+        let file = sim.open(path, 0).unwrap();
+        file.read(0, file.len().try_into().unwrap()).unwrap().to_vec()
+    };
+    let logs = |sim: &SimDisk| Vec::from_iter(segments(sim, 1).iter().map(|it| contents(sim, it)));
+    JournaledDisk::open(Arc::new(own.clone()), root).unwrap().keep_witness().unwrap();
+    for name in ["appends-a.journal", "appends-b.journal"] {
+        let path = root.join(name);
+        own.remove_file(&path).unwrap();
+        own.create(&path, 0).unwrap().write_at(0, &[&contents(&other, &path)]).unwrap();
+    }
+    let (before, unchecked) = (logs(&own), own.fork(3));
+    assert!(crate::replay_into_segments(&own, root).unwrap().missing_half.is_some());
+    assert!(logs(&own) == before);
+    JournaledDisk::replay(&unchecked, root).unwrap();
+    assert!(logs(&unchecked) != before, "the journal has appends for these segments");
+}
+
+#[test]
 fn appends_are_kept_for_any_segment_but_a_dropped_one() {
     let (root, away) = (Path::new(ROOT), Path::new("away"));
     let killed = SimDisk::new(1);

@@ -33,8 +33,15 @@ pub struct Replayed {
     pub(crate) skipped: BTreeMap<PathBuf, FileAppends>,
 }
 
+/// Decides whether appends were made to another file than the one that is now at the path.
+pub(crate) type IsForeign = fn(&dyn Disk, &Path, &FileAppends) -> Result<bool, StorageError>;
+
 /// Replays the journal into the files and syncs them. Leaves the journal unchanged.
-pub(super) fn replay(disk: &dyn Disk, root: &Path) -> Result<Replayed, StorageError> {
+pub(crate) fn replay(
+    disk: &dyn Disk,
+    root: &Path,
+    is_foreign: IsForeign,
+) -> Result<Replayed, StorageError> {
     let witnessed = AppendsWitness::read(disk, &root.join(WITNESS_NAME))?.map(Progress::from_words);
     let mut halves = Vec::new();
     let (mut generation, mut missing_half) = (0, None);
@@ -53,13 +60,21 @@ pub(super) fn replay(disk: &dyn Disk, root: &Path) -> Result<Replayed, StorageEr
         // A copy of a lost half must not pass for a later one than its replacement.
         let witnessed_generation = witnessed.map_or(0, |it| it.id.generation.min(GENERATION_MAX));
         generation = generation.max(half.generation).max(witnessed_generation);
-        halves.push(half);
+        halves.push((half, is_stale));
     }
-    halves.sort_by_key(|half| half.generation);
+    halves.sort_by_key(|(half, _)| half.generation);
     let mut by_file: BTreeMap<&Path, FileAppends> = BTreeMap::new();
-    for half in &halves {
+    for (half, is_stale) in &halves {
+        let mut own: BTreeMap<&Path, FileAppends> = BTreeMap::new();
         for piece in half.pieces() {
-            by_file.entry(piece.path).or_default().push((piece.offset, half.bytes_of(&piece)));
+            own.entry(piece.path).or_default().push((piece.offset, half.bytes_of(&piece)));
+        }
+        own.retain(|path, _| path.components().all(|part| matches!(part, Component::Normal(_))));
+        for (path, appends) in own {
+            // A stale half was put back, or is another machine's and would overwrite intact entries.
+            if !(*is_stale && is_foreign(disk, &root.join(path), &appends)?) {
+                by_file.entry(path).or_default().extend(appends);
+            }
         }
     }
     let by_file: Vec<_> = by_file.into_iter().collect();
@@ -67,9 +82,6 @@ pub(super) fn replay(disk: &dyn Disk, root: &Path) -> Result<Replayed, StorageEr
     for chunk in by_file.chunks(OPEN_FILES_MAX) {
         let mut files = Vec::new();
         for (relative, appends) in chunk {
-            if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
-                continue;
-            }
             let path = root.join(relative);
             if disk.try_exists(&path).io_context("look up", &path)? {
                 files.push(replay_file(disk, &path, appends)?);

@@ -28,7 +28,7 @@ pub(crate) fn open_journals(
 ) -> Result<(JournaledDisk, HardStateJournal), StorageError> {
     let groups = dir.join("groups");
     let (appends, mut hard_states) = retry_with_reserve(&mut reserve, |_| {
-        let replayed = JournaledDisk::replay(&**disk, dir)?;
+        let replayed = highwater_storage::replay_into_segments(&**disk, dir)?;
         let stored = record_losses(disk, dir, &replayed)?;
         disk.create_dir_all(&groups).map_err(io("create", &groups))?;
         // This also syncs `dir`.

@@ -84,14 +84,16 @@ def fill(cluster: Cluster, saved: Path, stop: signal.Signals) -> Ledger:
     """Runs the workload, and saves the directories after each round as `saved`/ROUND/NODE."""
     for node in cluster.nodes:
         shutil.rmtree(cluster.directory(node), ignore_errors=True)
+    finished_jobs: list[str] = []
     for number in range(workload.ROUNDS):
         cluster.start_all()
         cluster.run("cluster health --wait --timeout=60s")
         if number == 0:
             workload.create(cluster)
         workload.add_round(cluster, number)
+        finished_jobs += workload.finish_jobs(cluster)
         if number == workload.ROUNDS - 1:
-            ledger = Ledger(cluster)
+            ledger = Ledger(cluster, finished_jobs)
         cluster.run("cluster health --wait --timeout=60s")
         cluster.stop_all(stop)
         (saved / str(number)).mkdir(parents=True)

@@ -47,7 +47,6 @@ def add_round(cluster: Cluster, number: int) -> None:
         aborted = '{"value":"aborted"}\n' * 2000 + "invalid\n"
         cluster.attempt("produce transactions --input json --transaction writer", aborted)
     cluster.run("produce jobs --key-separator==", lines(JOBS, 100))
-    cluster.run(f"consume --queue work -n {JOBS_DONE}")
     cluster.run("consume plain --group readers -n 20")
     cluster.run(f"produce plain --delay 1d --id later{number}", "scheduled\n")
     cluster.run(f"topic create round{number} -p1")
@@ -110,10 +109,16 @@ class Reports:
         return f"reported as lost: {', '.join(parts)}" if parts else "nothing lost"
 
 
+def finish_jobs(cluster: Cluster) -> list[str]:
+    """Returns the jobs that it has acknowledged. After a crash, the oldest may still be locked."""
+    return cluster.run(f"consume --queue work -n {JOBS_DONE}").split()
+
+
 class Ledger:
     """The acknowledged state of a cluster before any damage."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, finished_jobs: list[str]) -> None:
+        self.finished_jobs = finished_jobs
         self.events = {topic: read(cluster, topic)[0] for topic in TOPICS}
         self.committed_offset = committed_offset(cluster)
         self.schedules = schedule_ids(cluster)
@@ -167,9 +172,8 @@ class Ledger:
         """Fails unless the cluster delivers the waiting jobs, and accepts every kind of write."""
         if "work" in cluster.run("queue list"):
             delivered = cluster.run("consume --queue work").split()
-            waiting = sorted(self.events["jobs"].items())[ROUNDS * JOBS_DONE :]
-            for offset, (_, value) in waiting:
-                if value not in delivered and not reports.covers("jobs", offset):
+            for offset, (_, value) in self.events["jobs"].items():
+                if value not in delivered + self.finished_jobs and not reports.covers("jobs", offset):
                     raise Failure(f"the job at offset {offset} is not delivered")
         cluster.run("topic create new -p1")
         cluster.run("produce new --delay 1d", "new\n")

@@ -62,7 +62,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// would send commands to the wrong cluster.
 const MISSPELLED_VARIABLE: &str = "HIGHWATER_SERVER";
 
-/// Prints the first notice of each kind, since a command may use several clients.
 /// Warns once of each gap, although a command may look an offset up before it reads there.
 fn warn_of_lost_events(lost: &LostEvents) {
     static SEEN: Mutex<BTreeSet<(String, u32, i64)>> = Mutex::new(BTreeSet::new());
@@ -72,6 +71,7 @@ fn warn_of_lost_events(lost: &LostEvents) {
     }
 }
 
+/// Prints the first notice of each kind, since a command may use several clients.
 fn print_routing_notice(notice: &RoutingNotice) {
     static FORWARDING: Once = Once::new();
     static OTHER: Once = Once::new();

@@ -40,6 +40,8 @@ pub struct SetAsideCopy {
     pub end_offset: Option<i64>,
     /// The gaps that a salvage has left in the partition, and in which the copy has events.
     pub gaps: Vec<Range<i64>>,
+    /// Whether there may be other such gaps, which the cluster has no record of.
+    pub has_unknown_gaps: bool,
 }
 
 impl Admin {
@@ -59,6 +61,7 @@ impl Admin {
             lost_offset: copy.lost_offset,
             end_offset: copy.end_offset,
             gaps: copy.gaps.iter().map(|gap| gap.start..gap.end).collect(),
+            has_unknown_gaps: copy.has_unknown_gaps,
         });
         Ok(SetAsideCopies { copies: copies.collect(), silent_nodes: listed.silent_node_ids })
     }

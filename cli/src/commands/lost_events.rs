@@ -28,6 +28,7 @@ struct CopyView<'a> {
     lost_offset: Option<i64>,
     end_offset: Option<i64>,
     gaps: &'a [Range<i64>],
+    has_unknown_gaps: bool,
 }
 
 impl<'a> From<&'a SetAsideCopy> for CopyView<'a> {
@@ -41,6 +42,7 @@ impl<'a> From<&'a SetAsideCopy> for CopyView<'a> {
             lost_offset: copy.lost_offset,
             end_offset: copy.end_offset,
             gaps: &copy.gaps,
+            has_unknown_gaps: copy.has_unknown_gaps,
         }
     }
 }
@@ -105,7 +107,9 @@ fn copy_table(copies: &[SetAsideCopy]) -> String {
     let rows = copies.iter().map(|copy| {
         let ranges = Vec::from_iter(lost_ranges(copy).iter().map(|it| describe_range(copy, it)));
         let lost = match (ranges.is_empty(), copy.end_offset) {
+            (false, _) if copy.has_unknown_gaps => format!("{}, and any gaps", ranges.join(", ")),
             (false, _) => ranges.join(", "),
+            (true, Some(_)) if copy.has_unknown_gaps => "unknown: gaps are not recorded".to_owned(),
             (true, Some(_)) => "none".to_owned(),
             (true, None) => "unknown: the copy is damaged".to_owned(),
         };

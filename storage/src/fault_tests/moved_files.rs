@@ -54,13 +54,21 @@ fn no_failed_call_of_starts_without_a_segment_loses_anything() {
 
 #[test]
 fn another_machines_journal_changes_no_segment() {
+    for restarts in [0, 5] {
+        replay_journal_of_other_machine(restarts);
+    }
+}
+
+/// Each of the other machine's `restarts` raises its journal's generation.
+fn replay_journal_of_other_machine(restarts: usize) {
     let root = Path::new(ROOT);
-    let [own, other] = [1, 2].map(|seed| {
+    let [own, other] = [(1, 0), (2, restarts)].map(|(seed, restarts)| {
         let sim = SimDisk::new(seed);
         let start = LogStart { first_index: 1, prev_term: 0, next_offset: 0 };
         for log in 0..LOGS {
             Log::create_salted(Arc::new(sim.clone()), &dir(log), start, options(), seed).unwrap();
         }
+        (0..restarts).for_each(|_| drop(Node::start(&sim).unwrap()));
         let (mut node, mut acknowledged) = (Node::start(&sim).unwrap(), Acknowledged::default());
         node.vote(&mut acknowledged).unwrap();
         node.append(ENTRIES, &mut acknowledged).unwrap();

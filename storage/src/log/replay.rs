@@ -7,8 +7,7 @@ use super::salvage;
 use crate::disk::{self, Disk, FileAppends, Replayed};
 use crate::error::{IoContext, StorageError};
 
-/// Like `JournaledDisk::replay`, but a stale half of the journal writes nothing into a segment that
-/// its frames do not belong to.
+/// Like `JournaledDisk::replay`, but writes no frame into a segment that it does not belong to.
 pub fn replay_into_segments(disk: &dyn Disk, root: &Path) -> Result<Replayed, StorageError> {
     disk::replay(disk, root, is_of_other_segment)
 }
@@ -24,6 +23,7 @@ fn is_of_other_segment(
     let Some(header) = salvage::read_header(&*salvage::open(disk, path)?, path)? else {
         return Ok(false);
     };
+    // A frame is written with one call, so an append never starts inside a payload.
     let named = Vec::from_iter(appends.iter().filter_map(|(_, it)| FrameHeader::identity_of(it)));
     Ok(!named.is_empty() && !named.contains(&header.identity()))
 }

@@ -27,8 +27,17 @@ use crate::replica::{Engine, Quarantine, ReplicaError, Salvage};
 const REPLACEMENT_INTERVAL_MIN: Duration = Duration::from_secs(600);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The survey of a damaged replica, once it has been read, and the nodes that it could draw on.
-type CachedSurvey = Arc<Mutex<Option<(Vec<NodeId>, Arc<Salvage>)>>>;
+/// The survey of a damaged replica.
+#[derive(Clone)]
+pub(super) struct Survey {
+    pub(super) salvage: Arc<Salvage>,
+    /// The nodes that it could draw on.
+    pub(super) asked: Vec<NodeId>,
+    /// If one of them failed: the monotonic time from which it is worth asking again.
+    pub(super) retry_at: Option<Duration>,
+}
+
+type CachedSurvey = Arc<Mutex<Option<Survey>>>;
 
 /// The replicas on this node, in service or not.
 pub(super) struct LocalReplicas {

@@ -420,7 +420,7 @@ fn best_copy(
     let (damage, remote_to) = salvage.unzip();
     // If a node that the plan relies on has stopped, the rewrite must fail instead of losing more.
     let surveyed = node.inner.replicas.survey_of(group).lock().clone();
-    let holders = surveyed.map_or_else(|| sources::live_holders(node, group), |(asked, _)| asked);
+    let holders = surveyed.map_or_else(|| sources::live_holders(node, group), |it| it.asked);
     let copies = copies::local_copies(node, group, damage, &holders)?;
     let Some(best) = copies.into_iter().find(ReplicaCopy::is_usable) else {
         return Err(ReplicaError::State("this node has no readable copy of the log".into()));
@@ -429,9 +429,10 @@ fn best_copy(
     let metadata = node.metadata();
     let settings = metadata.topics.locate(group).map(|(it, ..)| partition_settings(&metadata, it));
     let (settings, remote_to) = (settings.unwrap_or_default(), remote_to.unwrap_or(0));
-    sources::with_sources(node, group, &holders, |sources| {
+    let (rewritten, _) = sources::with_sources(node, group, &holders, |sources| {
         node.engine().rewrite(group, salvage, &settings, remote_to, sources)
-    })
+    });
+    rewritten
 }
 
 impl Situation {

@@ -412,8 +412,7 @@ impl QueuePartition {
         let (records, rest) = found.records.split_at(found.records.len().min(STEP_MESSAGES_MAX));
         let end = rest.first().map_or(found.end, offset_of);
         let keys = records.iter().map(|record| (offset_of(record), record.key.as_deref()));
-        let removed_end = found.loss_end.unwrap_or(self.leader.handle.compacted_end_offset());
-        self.call(|queue| queue.scanned(offset..end, keys, removed_end)).await?;
+        self.call(|queue| queue.scanned(offset..end, keys, found.removed_end)).await?;
         Ok(true)
     }
 }

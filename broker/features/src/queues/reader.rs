@@ -53,8 +53,8 @@ struct Cursor {
 pub(super) struct Records<'a> {
     pub(super) records: &'a [RecordView],
     pub(super) end: u64,
-    /// The same as `end`, if the events up to there were lost to damage.
-    pub(super) loss_end: Option<u64>,
+    /// See [`Reader::removed_end`].
+    pub(super) removed_end: u64,
 }
 
 /// Reads one partition on its leader. [`Self::batch`] and [`Self::records`] do not wait for the
@@ -162,6 +162,7 @@ impl Reader {
             tokio::task::yield_now().await;
         }
         let Some(key) = self.find(offset)? else { return Ok(None) };
+        let removed_end = self.removed_end(offset);
         if let Span { batch: Some(batch), parts: None, .. } = &self.cache[&key] {
             let parts = self.split(batch.clone()).await?;
             self.update(key, |span| span.parts = Some(parts));
@@ -170,11 +171,7 @@ impl Reader {
         let parts = span.parts.as_deref().unwrap_or_default();
         let index = parts.partition_point(|part| part.last_offset().cast_unsigned() < offset);
         let Some(part) = parts.get(index) else {
-            return Ok(Some(Records {
-                records: &[],
-                end: key,
-                loss_end: span.is_loss.then_some(key),
-            }));
+            return Ok(Some(Records { records: &[], end: key, removed_end }));
         };
         let end = part.last_offset().cast_unsigned() + 1;
         let unreadable = |error| unreadable(offset, &error);
@@ -191,11 +188,7 @@ impl Reader {
             let record = record.transpose().map_err(unreadable)?;
             let next = record.as_ref().map_or(end, |it| offset_of(it) + 1);
             let cursor = self.cursor.insert(Cursor { offsets: next..end, rest, record });
-            return Ok(Some(Records {
-                records: cursor.record.as_slice(),
-                end: next,
-                loss_end: None,
-            }));
+            return Ok(Some(Records { records: cursor.record.as_slice(), end: next, removed_end }));
         }
         if span.decoded.as_ref().is_none_or(|(decoded, _)| *decoded != index) {
             let records = part.records().and_then(Iterator::collect).map_err(unreadable)?;
@@ -203,7 +196,7 @@ impl Reader {
         }
         let records = self.cache[&key].decoded.as_ref().map_or(&[][..], |(_, records)| records);
         let first = records.partition_point(|record| offset_of(record) < offset);
-        Ok(Some(Records { records: &records[first..], end, loss_end: None }))
+        Ok(Some(Records { records: &records[first..], end, removed_end }))
     }
 
     /// Like [`Self::records`], but waits for the remote store.

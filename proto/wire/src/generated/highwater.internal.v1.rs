@@ -1422,6 +1422,9 @@ pub struct RecordRecovery {
     /// The earlier offsets that a salvage leaves without events. Feature level 9.
     #[prost(message, repeated, tag = "4")]
     pub gaps: ::prost::alloc::vec::Vec<super::super::v1::LostOffsets>,
+    /// Whether `gaps` is complete. Feature level 9.
+    #[prost(bool, tag = "5")]
+    pub has_all_gaps: bool,
 }
 /// The history in a metadata snapshot.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2408,6 +2411,9 @@ pub struct SalvageSurvey {
     /// The offset up to which the copy's pointer covers the object store.
     #[prost(uint64, tag = "5")]
     pub uploaded_to: u64,
+    /// The running nodes that were asked for missing entries, and failed to respond.
+    #[prost(uint64, repeated, tag = "6")]
+    pub unread_node_ids: ::prost::alloc::vec::Vec<u64>,
 }
 /// Lists or reads the copies that one node has set aside.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

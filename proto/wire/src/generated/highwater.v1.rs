@@ -5139,6 +5139,9 @@ pub struct SetAsideCopy {
     /// The gaps that a salvage has left in the partition, and in which the copy has events.
     #[prost(message, repeated, tag = "8")]
     pub gaps: ::prost::alloc::vec::Vec<LostOffsets>,
+    /// Whether there may be other such gaps, which the cluster has no record of.
+    #[prost(bool, tag = "9")]
+    pub has_unknown_gaps: bool,
 }
 /// Requests part of a copy.
 #[non_exhaustive]

@@ -26,8 +26,8 @@ pub(crate) type FileAppends = Vec<(u64, Bytes)>;
 pub struct Replayed {
     /// The latest generation.
     pub(super) generation: u64,
-    /// A half that is absent, blank, truncated or stale. It was lost, unless the journal was never
-    /// fully created.
+    /// A half that is absent, blank, truncated, stale or another machine's. It was lost, unless the
+    /// journal was never fully created.
     pub missing_half: Option<PathBuf>,
     /// The appends of missing files, by relative path. Those were either deleted or moved away.
     pub(crate) skipped: BTreeMap<PathBuf, FileAppends>,
@@ -54,28 +54,30 @@ pub(crate) fn replay(
         };
         let witnessed = witnessed.map(|halves| halves[at]);
         let is_stale = witnessed.is_some_and(|progress| progress.is_contradicted_by(&half));
-        if half.generation == 0 || half.is_truncated() || is_stale {
+        let mut appends = appends_by_file(&half);
+        let mut has_foreign = false;
+        for path in Vec::from_iter(appends.keys().cloned()) {
+            // They would overwrite intact entries.
+            if is_foreign(disk, &root.join(&path), &appends[&path])? {
+                appends.remove(&path);
+                has_foreign = true;
+            }
+        }
+        // If the witness knows the half, it is the file that came from elsewhere.
+        let is_witnessed = witnessed.is_some_and(|it| it.id.salt == half.salt);
+        let is_replaced = is_stale || (has_foreign && !is_witnessed);
+        if half.generation == 0 || half.is_truncated() || is_replaced {
             missing_half.get_or_insert(path);
         }
         // A copy of a lost half must not pass for a later one than its replacement.
         let witnessed_generation = witnessed.map_or(0, |it| it.id.generation.min(GENERATION_MAX));
         generation = generation.max(half.generation).max(witnessed_generation);
-        halves.push((half, is_stale));
+        halves.push((half.generation, appends));
     }
-    halves.sort_by_key(|(half, _)| half.generation);
-    let mut by_file: BTreeMap<&Path, FileAppends> = BTreeMap::new();
-    for (half, is_stale) in &halves {
-        let mut own: BTreeMap<&Path, FileAppends> = BTreeMap::new();
-        for piece in half.pieces() {
-            own.entry(piece.path).or_default().push((piece.offset, half.bytes_of(&piece)));
-        }
-        own.retain(|path, _| path.components().all(|part| matches!(part, Component::Normal(_))));
-        for (path, appends) in own {
-            // A stale half was put back, or is another machine's and would overwrite intact entries.
-            if !(*is_stale && is_foreign(disk, &root.join(path), &appends)?) {
-                by_file.entry(path).or_default().extend(appends);
-            }
-        }
+    halves.sort_by_key(|(generation, _)| *generation);
+    let mut by_file: BTreeMap<PathBuf, FileAppends> = BTreeMap::new();
+    for (path, appends) in halves.into_iter().flat_map(|(_, appends)| appends) {
+        by_file.entry(path).or_default().extend(appends);
     }
     let by_file: Vec<_> = by_file.into_iter().collect();
     let mut skipped = BTreeMap::new();
@@ -86,12 +88,21 @@ pub(crate) fn replay(
             if disk.try_exists(&path).io_context("look up", &path)? {
                 files.push(replay_file(disk, &path, appends)?);
             } else {
-                skipped.insert(relative.to_path_buf(), appends.clone());
+                skipped.insert(relative.clone(), appends.clone());
             }
         }
         disk.sync_many(&files, &[]).io_context("sync files below", root)?;
     }
     Ok(Replayed { generation, missing_half, skipped })
+}
+
+fn appends_by_file(half: &Contents) -> BTreeMap<PathBuf, FileAppends> {
+    let mut by_file: BTreeMap<&Path, FileAppends> = BTreeMap::new();
+    for piece in half.pieces() {
+        by_file.entry(piece.path).or_default().push((piece.offset, half.bytes_of(&piece)));
+    }
+    by_file.retain(|path, _| path.components().all(|part| matches!(part, Component::Normal(_))));
+    by_file.into_iter().map(|(path, appends)| (path.to_owned(), appends)).collect()
 }
 
 /// Writes the appends of one file, and returns the file to sync.

@@ -35,6 +35,8 @@ struct Recovery {
     leader_epoch: u64,
     end_offset: u64,
     gaps: Vec<LostOffsets>,
+    /// False if it predates feature level 9, or an older one with gaps was merged into it.
+    has_all_gaps: bool,
 }
 
 impl LogHistory {
@@ -71,11 +73,17 @@ impl LogHistory {
             .min()
     }
 
-    /// Returns the gaps that any recovery after `recovery_epoch` has left in a partition.
-    pub(crate) fn gaps_since(&self, raft_group: GroupId, recovery_epoch: u64) -> Vec<LostOffsets> {
+    /// Returns the gaps that any recovery after `recovery_epoch` has left in a partition, and whether
+    /// those are all.
+    pub(crate) fn gaps_since(
+        &self,
+        raft_group: GroupId,
+        recovery_epoch: u64,
+    ) -> (Vec<LostOffsets>, bool) {
         let all = self.recoveries.get(&raft_group).into_iter().flatten();
-        let later = all.filter(|recovery| recovery.leader_epoch > recovery_epoch);
-        later.flat_map(|recovery| &recovery.gaps).copied().collect()
+        let mut later = all.filter(|recovery| recovery.leader_epoch > recovery_epoch);
+        let gaps = later.clone().flat_map(|recovery| &recovery.gaps).copied().collect();
+        (gaps, later.all(|recovery| recovery.has_all_gaps))
     }
 
     /// Whether both histories contain the same recoveries.
@@ -106,7 +114,7 @@ impl LogHistory {
         record: &RecordRecovery,
         next_producer_id: i64,
     ) {
-        let RecordRecovery { group_id, leader_epoch, end_offset, ref gaps } = *record;
+        let RecordRecovery { group_id, leader_epoch, end_offset, ref gaps, has_all_gaps } = *record;
         let all = self.recoveries.entry(group_id).or_default();
         // Ignore a retried command.
         if all.iter().any(|recovery| {
@@ -117,10 +125,11 @@ impl LogHistory {
         // Two operators may recover concurrently from different copies, and choose the same epoch.
         let after_last = all.last().map_or(0, |last| last.leader_epoch.saturating_add(1));
         let (leader_epoch, gaps) = (leader_epoch.max(after_last), gaps.clone());
-        all.push(Recovery { leader_epoch, end_offset, gaps });
+        all.push(Recovery { leader_epoch, end_offset, gaps, has_all_gaps });
         if all.len() > RECOVERIES_MAX {
             let oldest = all.remove(0);
             all[0].end_offset = all[0].end_offset.min(oldest.end_offset);
+            all[0].has_all_gaps &= oldest.has_all_gaps && oldest.gaps.is_empty();
         }
         self.raise_floor(topic, next_producer_id);
     }
@@ -137,11 +146,14 @@ impl LogHistory {
     /// Returns the snapshot form; `None` while empty, so that snapshots match those of older nodes.
     pub(crate) fn to_image(&self) -> Option<LogHistoryImage> {
         let recoveries = self.recoveries.iter().flat_map(|(group_id, all)| {
-            all.iter().map(|&Recovery { leader_epoch, end_offset, ref gaps }| RecordRecovery {
-                group_id: *group_id,
-                leader_epoch,
-                end_offset,
-                gaps: gaps.clone(),
+            all.iter().map(|&Recovery { leader_epoch, end_offset, ref gaps, has_all_gaps }| {
+                RecordRecovery {
+                    group_id: *group_id,
+                    leader_epoch,
+                    end_offset,
+                    gaps: gaps.clone(),
+                    has_all_gaps,
+                }
             })
         });
         (*self != Self::default()).then(|| LogHistoryImage {
@@ -153,11 +165,14 @@ impl LogHistory {
 
     pub(crate) fn from_image(image: LogHistoryImage) -> Self {
         let mut recoveries: BTreeMap<GroupId, Vec<Recovery>> = BTreeMap::new();
-        for RecordRecovery { group_id, leader_epoch, end_offset, gaps } in image.recoveries {
+        for RecordRecovery { group_id, leader_epoch, end_offset, gaps, has_all_gaps } in
+            image.recoveries
+        {
             recoveries.entry(group_id).or_default().push(Recovery {
                 leader_epoch,
                 end_offset,
                 gaps,
+                has_all_gaps,
             });
         }
         Self { recoveries, floors: image.producer_id_floors, global_floor: image.producer_id_floor }
@@ -169,7 +184,7 @@ mod tests {
     use super::*;
 
     fn recover(history: &mut LogHistory, leader_epoch: u64, end_offset: u64) {
-        let record = RecordRecovery { group_id: 7, leader_epoch, end_offset, gaps: Vec::new() };
+        let record = RecordRecovery { group_id: 7, leader_epoch, end_offset, ..Default::default() };
         history.recovered("orders", &record, 50);
     }
 
@@ -190,6 +205,28 @@ mod tests {
         }
         assert_eq!(history.floors.len(), FLOORS_MAX);
         assert!(history.may_have_lost("t0", 9) && !history.may_have_lost("t0", 10));
+    }
+
+    #[test]
+    fn gaps_that_were_never_recorded_or_were_dropped_are_unknown() {
+        let mut history = LogHistory::default();
+        recover(&mut history, 1, 10);
+        assert!(!history.gaps_since(7, 0).1);
+        for leader_epoch in 2..=10 {
+            let gaps = vec![LostOffsets::default()];
+            let record = RecordRecovery {
+                group_id: 7,
+                leader_epoch,
+                end_offset: 10,
+                gaps,
+                has_all_gaps: true,
+            };
+            history.recovered("orders", &record, 50);
+            if leader_epoch == 8 {
+                assert_eq!(history.gaps_since(7, 1), (vec![LostOffsets::default(); 7], true));
+            }
+        }
+        assert!(!history.gaps_since(7, 1).1 && history.gaps_since(7, 3).1);
     }
 
     #[test]

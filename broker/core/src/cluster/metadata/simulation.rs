@@ -198,7 +198,7 @@ impl Clients {
                     group_id: partition.group,
                     leader_epoch: random.random_range(1_000..5_000),
                     end_offset: random.random_range(0..100),
-                    gaps: Vec::new(),
+                    ..Default::default()
                 })
             }),
             99 => {

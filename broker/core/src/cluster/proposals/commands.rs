@@ -469,12 +469,13 @@ impl Node {
         end_offset: u64,
         gaps: Vec<highwater_wire::v1::LostOffsets>,
     ) -> Result<(), BrokerError> {
-        let gaps = match self.metadata().feature_level {
+        let (gaps, has_all_gaps) = match self.metadata().feature_level {
             ..LOG_HISTORY_LEVEL => return Ok(()),
-            LOG_HISTORY_LEVEL..DIGESTS_LEVEL => Vec::new(),
-            DIGESTS_LEVEL.. => gaps,
+            LOG_HISTORY_LEVEL..DIGESTS_LEVEL => (Vec::new(), false),
+            DIGESTS_LEVEL.. => (gaps, true),
         };
-        let record = internal::RecordRecovery { group_id, leader_epoch, end_offset, gaps };
+        let record =
+            internal::RecordRecovery { group_id, leader_epoch, end_offset, gaps, has_all_gaps };
         self.propose_command(command(Command::RecordRecovery(record))).await.map(drop)
     }
 }
@@ -521,7 +522,7 @@ pub(super) fn needed_level(command: &Command) -> u32 {
         Command::SetReplicationRates(_) => THROTTLE_LEVEL,
         Command::SetGroupConfig(change) => group_config::needed_level(change),
         Command::SetClusterConfig(_) => CLUSTER_CONFIG_LEVEL,
-        Command::RecordRecovery(record) if !record.gaps.is_empty() => DIGESTS_LEVEL,
+        Command::RecordRecovery(record) if record.has_all_gaps => DIGESTS_LEVEL,
         Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
         Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
         Command::RejectTopic(_) => REJECTED_TOPICS_LEVEL,

@@ -12,6 +12,7 @@ use prost::Message as _;
 
 use super::LostGroup;
 use super::sources::{live_holders, with_sources};
+use crate::cluster::local_replicas::Survey;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, QueueStart};
@@ -21,6 +22,8 @@ use crate::replica::{ReplicaCopy, Salvage, SalvageContext};
 const LIST_TIMEOUT: Duration = Duration::from_secs(4);
 /// The same for a node that sends messages. It may have to read all of a damaged copy.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a survey that could not read another replica is shown before it is repeated.
+const SURVEY_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -98,7 +101,10 @@ pub(super) async fn shares_metadata(node: &Node) -> bool {
 
 /// Describes this node's copies to the node that coordinates a recovery. Blocks.
 pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse, StorageError> {
-    let damage = node.inner.replicas.lasting_failure(group);
+    let (replicas, clock) = (&node.inner.replicas, &node.inner.deps.clock);
+    let is_due = |it: &mut Survey| it.retry_at.is_some_and(|at| at <= clock.monotonic());
+    replicas.survey_of(group).lock().take_if(is_due);
+    let damage = replicas.lasting_failure(group);
     let copies = local_copies(node, group, damage, &live_holders(node, group))?;
     // A recovery has already ended the conflict of a replica that is being replaced.
     let conflict =
@@ -175,12 +181,15 @@ fn survey(
 ) -> Result<Arc<Salvage>, StorageError> {
     let cached = node.inner.replicas.survey_of(context.group);
     let mut cached = cached.lock();
-    if let Some((_, salvage)) = cached.as_ref().filter(|(asked, _)| asked == nodes) {
-        return Ok(Arc::clone(salvage));
+    if let Some(survey) = cached.as_ref().filter(|it| it.asked == nodes) {
+        return Ok(Arc::clone(&survey.salvage));
     }
     let read = |sources: &[Source<'_>]| node.engine().survey(context, sources);
-    let salvage = Arc::new(with_sources(node, context.group, nodes, read)?);
-    *cached = Some((nodes.to_vec(), Arc::clone(&salvage)));
+    let (salvage, unread) = with_sources(node, context.group, nodes, read);
+    let retry_at =
+        (!unread.is_empty()).then(|| node.inner.deps.clock.monotonic() + SURVEY_RETRY_INTERVAL);
+    let salvage = Arc::new(salvage?.with_unread_nodes(unread));
+    *cached = Some(Survey { salvage: Arc::clone(&salvage), asked: nodes.to_vec(), retry_at });
     Ok(salvage)
 }
 

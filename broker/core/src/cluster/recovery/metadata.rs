@@ -109,7 +109,8 @@ impl Node {
                 self.replace_abandoned_replica(joined, own).await
             }
             // A repair has replaced it since it was read.
-            _ => Ok(()),
+            Ok(_) => Ok(()),
+            Err(error) => Err(error.to_string()),
         };
         self.inner.replicas.end_repair(METADATA_GROUP);
         replaced

@@ -6,6 +6,7 @@ use highwater_wire::timestamp::rfc3339;
 use highwater_wire::v1::LostOffsets;
 
 use super::uploads::plan::RecoveryPlan;
+use crate::cluster::membership::majority::format_list;
 
 /// The most ranges that a warning names.
 const RANGES_NAMED_MAX: usize = 8;
@@ -78,6 +79,9 @@ pub(super) fn amend_partition(plan: &mut RecoveryPlan, survey: &SalvageSurvey, s
         let end = plan.end_offset;
         warnings.push(format!("loses any events from offset {end} on, and reuses their offsets"));
     }
+    if warnings.len() > before {
+        warnings.extend(unread_warning(survey));
+    }
     if remote_to > 0 {
         warnings.push(format!("reads the events before offset {remote_to} from the object store"));
     } else if warnings.len() == before {
@@ -100,7 +104,14 @@ pub(super) fn amend_metadata(plan: &mut RecoveryPlan, survey: &SalvageSurvey) {
     } else {
         "rewrites the damaged replica, and loses no change".to_owned()
     });
+    plan.warnings.extend(unread_warning(survey).filter(|_| survey.lacks_tail));
     plan.salvage = Some(SalvagePlan::default());
+}
+
+fn unread_warning(survey: &SalvageSurvey) -> Option<String> {
+    let nodes = format_list(&survey.unread_node_ids);
+    (!nodes.is_empty())
+        .then(|| format!("could not read the replica on node {nodes}, which may have what is lost"))
 }
 
 fn describe(ranges: &[LostOffsets]) -> String {
@@ -114,4 +125,29 @@ fn describe(ranges: &[LostOffsets]) -> String {
     }
     let is_single = matches!(ranges, [only] if only.end - only.start == 1);
     format!("{} {}", if is_single { "offset" } else { "offsets" }, names.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_names_an_unread_replica_only_if_it_loses_events() {
+        let warnings = |damaged| {
+            let survey = SalvageSurvey { damaged, unread_node_ids: vec![2], ..Default::default() };
+            let mut plan = RecoveryPlan::default();
+            amend_partition(&mut plan, &survey, 0);
+            plan.warnings
+        };
+        assert_eq!(warnings(vec![]), ["rewrites the damaged replica, and loses no event"]);
+        let mut gap = LostOffsets::default();
+        (gap.start, gap.end) = (4, 5);
+        assert_eq!(
+            warnings(vec![gap]),
+            [
+                "loses the damaged events at offset 4",
+                "could not read the replica on node 2, which may have what is lost"
+            ]
+        );
+    }
 }

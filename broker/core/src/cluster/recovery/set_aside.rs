@@ -156,7 +156,10 @@ fn describe(
             (described.topic, described.topic_id) = (topic.name.clone(), topic.id.clone());
             described.partition = partition;
             let history = &metadata.log_history;
-            for gap in history.gaps_since(state.group_id, end.map_or(0, |(epoch, _)| epoch)) {
+            let (gaps, are_all) =
+                history.gaps_since(state.group_id, end.map_or(0, |(epoch, _)| epoch));
+            described.has_unknown_gaps = !are_all;
+            for gap in gaps {
                 if node
                     .engine()
                     .has_events(copy, gap.start.unsigned_abs()..gap.end.unsigned_abs())?

@@ -1,9 +1,11 @@
 //! The exchange of log entries between copies of a Raft group, for a repair or a salvage.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_storage::{EntryMeta, Gap, Origin, Source, StoredEntry, Supply};
 use highwater_wire::internal::{FetchEntriesRequest, FetchEntriesResponse, LogEntry};
+use parking_lot::Mutex;
 
 use crate::cluster::node::Node;
 use crate::cluster::view::TopicView;
@@ -97,22 +99,28 @@ pub(super) fn live_holders(node: &Node, group: GroupId) -> Vec<NodeId> {
     node.other_nodes().into_keys().filter(|id| is_holder(id) && node.is_alive(*id)).collect()
 }
 
-/// Calls `work` with the copies on `nodes` as sources, which block while they fetch.
+/// Calls `work` with the copies on `nodes` as sources, which block while they fetch. Also returns
+/// the nodes that failed to supply something.
 pub(super) fn with_sources<T>(
     node: &Node,
     group: GroupId,
     nodes: &[NodeId],
     work: impl FnOnce(&[Source<'_>]) -> T,
-) -> T {
+) -> (T, Vec<NodeId>) {
+    let failed = &Mutex::new(BTreeSet::new());
     let addresses = node.other_nodes().into_iter().filter(|(id, _)| nodes.contains(id));
-    let fetchers = addresses.map(|(_, address)| {
+    let fetchers = addresses.map(|(id, address)| {
         move |gap| {
             let fetched = fetch_with_retries(node.clone(), address.clone(), group, gap);
-            futures::executor::block_on(node.inner.deps.tasks.spawn(fetched)).ok().flatten()
+            let fetched = futures::executor::block_on(node.inner.deps.tasks.spawn(fetched));
+            let supply = fetched.ok().flatten();
+            failed.lock().extend(supply.is_none().then_some(id));
+            supply
         }
     });
     let fetchers: Vec<_> = fetchers.collect();
-    work(&Vec::from_iter(fetchers.iter().map(|fetch| fetch as Source<'_>)))
+    let outcome = work(&Vec::from_iter(fetchers.iter().map(|fetch| fetch as Source<'_>)));
+    (outcome, failed.lock().iter().copied().collect())
 }
 
 async fn fetch_with_retries(

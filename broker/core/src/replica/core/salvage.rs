@@ -145,6 +145,11 @@ impl Salvage {
         Ok(salvage)
     }
 
+    pub(crate) fn with_unread_nodes(mut self, nodes: Vec<u64>) -> Self {
+        self.report.unread_node_ids = nodes;
+        self
+    }
+
     pub(crate) fn report(&self) -> &SalvageSurvey {
         &self.report
     }

@@ -9,6 +9,7 @@ mod logging;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches};
@@ -40,11 +41,9 @@ fn main() -> ExitCode {
         let message = format!("the value of {} is not valid UTF-8", name.display());
         return exit_with_error(EXIT_CONFIG, &message);
     }
-    let environment = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let mut config = match Config::from_command_line(&command_line, environment) {
+    let mut config = match load_config(&command_line) {
         Ok(config) => config,
-        Err(error) => return exit_with_error(EXIT_CONFIG, &error.to_string()),
+        Err(why) => return exit_with_error(EXIT_CONFIG, &why),
     };
     config.build = BuildInfo { commit: env!("HIGHWATER_COMMIT"), is_optimized: cfg!(optimized) };
     match command_line.invocation.command {
@@ -57,6 +56,12 @@ fn main() -> ExitCode {
         Some(Command::Config { command: ConfigCommand::Print }) => print(&config),
         None => run(config),
     }
+}
+
+fn load_config(command_line: &CommandLine) -> Result<Config, String> {
+    let environment = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    Config::from_command_line(command_line, environment).map_err(|error| error.to_string())
 }
 
 /// Like `CommandLine::parse`, with the commit in `--version`.
@@ -158,7 +163,7 @@ async fn serve(config: Config) -> ExitCode {
         }
     };
     let broker = match started {
-        Ok(broker) => broker,
+        Ok(broker) => Arc::new(broker),
         Err(error @ StartError::Config { .. }) => {
             return exit_with_error(EXIT_CONFIG, &error.to_string());
         }
@@ -169,6 +174,9 @@ async fn serve(config: Config) -> ExitCode {
     // (docs/adr/0015-bodies-without-copies.md).
     highwater_platform::platform().disable_huge_pages();
     service_manager::started();
+    let (watched, command_line) = (Arc::clone(&broker), parse_command_line());
+    // It may never return, if a source of the configuration is a named pipe.
+    tokio::task::spawn_blocking(move || watched.watch_config(move || load_config(&command_line)));
     let announce_ready = async {
         tokio::select! {
             () = broker.wait_ready() => {}

@@ -321,7 +321,7 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
             recover::run(session, topic.as_deref().zip(partition), from, choice).await
         }
         Cluster::LostEvents(args) => lost_events::run(session, args).await,
-        Cluster::Members => cluster::members(session).await,
+        Cluster::Members { none_at } => cluster::members(session, &none_at).await,
         Cluster::TransferLeader { topic, partition, to } => {
             cluster::transfer_leader(session, &topic, partition, to).await
         }

@@ -25,6 +25,7 @@ pub(crate) use self::schedules::ScheduleEntry;
 pub(crate) use self::subjects::{Named, ReferenceEntry, SubjectEntry, VersionEntry};
 use self::yaml::{Mistake, Node};
 use crate::acl::AclEntry;
+use crate::args::BalanceMode;
 use crate::failure::Failure;
 use crate::input;
 
@@ -64,6 +65,8 @@ pub(crate) struct Manifest {
     pub(crate) acls: Vec<AclEntry>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) auth: Option<AuthSetting>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) balancing: Option<BalanceMode>,
     /// The resources that these files manage exclusively. `--prune` removes the undeclared ones.
     #[serde(skip_serializing)]
     pub(crate) prune: Prune,
@@ -336,6 +339,7 @@ impl Manifest {
         self.client_quotas.extend(read.client_quotas);
         self.acls.extend(read.acls);
         self.auth = self.auth.or(read.auth);
+        self.balancing = self.balancing.or(read.balancing);
         self.prune.acls.extend(read.prune.acls);
         self.prune.mirrors.extend(read.prune.mirrors);
         self.prune.queues.extend(read.prune.queues);

@@ -24,6 +24,7 @@ pub(crate) use self::access::AccessState;
 pub(crate) use self::schedules::EventChange;
 pub(crate) use self::side_effects::SideEffect;
 pub(crate) use self::subjects::Registration;
+use crate::args::BalanceMode;
 use crate::deletion::Loss;
 use crate::manifest::AuthSetting;
 use crate::output::{human_bytes, human_setting, or_dash};
@@ -142,6 +143,7 @@ pub(crate) enum Action {
     CreateAcls(Vec<Acl>),
     DeleteAcls(Vec<Acl>),
     SetQuota(Quota),
+    SetBalancing(BalanceMode),
     SetAuth {
         from: AuthSetting,
         to: AuthSetting,
@@ -165,6 +167,13 @@ pub(crate) enum Phase {
 impl Step {
     fn new(change: Change, what: String, how: String, action: Action) -> Self {
         Self { change, what, how, loss: None, preview: None, side_effects: Vec::new(), action }
+    }
+
+    /// Returns the step that turns balancing on or off, if its mode differs.
+    pub(crate) fn balancing(current: BalanceMode, desired: BalanceMode) -> Option<Self> {
+        let (what, how) = ("balancing".to_owned(), format!("{current} -> {desired}"));
+        (current != desired)
+            .then(|| Self::new(Change::Alter, what, how, Action::SetBalancing(desired)))
     }
 
     /// Returns the step that creates the planned topic.

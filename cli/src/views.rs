@@ -19,8 +19,8 @@ use highwater_client::balance::NodeCondition;
 use highwater_client::views::record::{HeaderView, Text};
 use highwater_client::views::topic::TopicSummaryView;
 use highwater_client::{
-    Ack, ClusterHealth, ClusterInfo, Event, Header, NodeDescription, PartitionDescription,
-    PlannedMove, QuarantinedReplica, RebalancePlan, TopicDescription, TopicListing, TopicOption,
+    Ack, ClusterInfo, Event, Header, NodeDescription, PartitionDescription, PlannedMove,
+    QuarantinedReplica, RebalancePlan, TopicDescription, TopicListing, TopicOption,
 };
 use highwater_schemas::SchemaType;
 use serde::Serialize;
@@ -308,32 +308,6 @@ impl From<ClusterInfo> for ClusterView {
             metadata_leader: cluster.metadata_leader,
             topics: cluster.topics,
             partitions: cluster.partitions,
-        }
-    }
-}
-
-/// The output of `cluster health`.
-#[derive(Debug, Serialize)]
-pub(crate) struct HealthView {
-    pub(crate) healthy: bool,
-    pub(crate) problems: Vec<String>,
-    pub(crate) leaderless_partitions: u32,
-    pub(crate) under_replicated_partitions: u32,
-    pub(crate) dead_nodes: Vec<u64>,
-    pub(crate) in_progress: Vec<String>,
-    pub(crate) notices: Vec<String>,
-}
-
-impl From<ClusterHealth> for HealthView {
-    fn from(health: ClusterHealth) -> Self {
-        Self {
-            healthy: health.healthy,
-            problems: health.problems,
-            leaderless_partitions: health.leaderless_partitions,
-            under_replicated_partitions: health.under_replicated_partitions,
-            dead_nodes: health.dead_nodes,
-            in_progress: health.in_progress,
-            notices: Vec::new(),
         }
     }
 }

@@ -104,6 +104,7 @@ mod epochs;
 mod error;
 pub mod event;
 mod group;
+pub mod health;
 pub mod inspection;
 mod lost_events;
 mod metadata;

@@ -66,6 +66,19 @@ impl Admin {
         Ok(SetAsideCopies { copies: copies.collect(), silent_nodes: listed.silent_node_ids })
     }
 
+    /// Deletes copies that a node has set aside, or all of them if `directories` is empty. Returns
+    /// how many. Fails while a recovery may need one.
+    pub async fn delete_set_aside(
+        &self,
+        node: u64,
+        directories: Vec<String>,
+    ) -> Result<u32, AdminError> {
+        let mut request = v1::DeleteSetAsideRequest::default();
+        (request.node_id, request.directories) = (node, directories);
+        let deleted = self.call_with(slow_call(self, RetryMode::IfNotApplied), request).await?;
+        Ok(deleted.into_inner().deleted)
+    }
+
     /// Reads some of a copy's intact batches, without those of aborted or undecided transactions.
     /// The first may start before `offset`. Also returns the offset at which to continue, if any.
     pub async fn read_set_aside(

@@ -76,15 +76,13 @@ replace_node() {
     say "  kill -9 of node $node, which stays dead"
     stop_node "$node" KILL
     erase_disk "$node"
-    eventually "node $node is replaced" member_has "$node" '.replicas == 0 and .voter == false'
+    eventually "node $node is replaced" member_has "$node" '.state == "replaced"'
     expect_progress
     mapfile -t remaining < <(others "$node")
     set_nodes "${remaining[@]}"
     while [ "$(rack_of "$next_node")" != "$(rack_of "$node")" ]; do next_node=$((next_node + 1)); done
     join_node "$next_node"
-    # The dead node is still a member, and must not hold this up.
     await_replicas_on "${nodes[-1]}"
-    admin cluster remove-node "$node" --wait
     await_balance
 }
 

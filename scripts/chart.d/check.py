@@ -96,6 +96,11 @@ TLS_STEPS: dict[str, dict[str, Any]] = {
     **{mode: {"internalTls": {"secret": "nodes", "mode": mode}} for mode in ("accept", "prefer", "require")},
 }
 
+# The releases whose volumes scripts/chart empties.
+EMPTIED: dict[str, dict[str, Any]] = {
+    f"founders-{founders}": {"founders": founders, "replicas": 4, "config": {"cluster.replace_after_ms": 3000}} for founders in (1, 3)
+}
+
 REFUSED = {
     "a backup to the pod's own disk": {"backup": {"url": "/backup"}},
     "a password among the values": {"mirrorSecrets": {"old": {"password": "a"}}},
@@ -141,6 +146,8 @@ class Chart:
             if "value" in it:
                 expand = lambda match: variables.get(match[1], match[0])
                 variables[it["name"]] = re.sub(r"\$\((\w+)\)", expand, it["value"])
+            elif reference := it["valueFrom"].get("configMapKeyRef"):
+                variables[it["name"]] = self.one("ConfigMap", reference["name"])["data"][reference["key"]]
         return variables
 
 
@@ -156,6 +163,11 @@ def seeds_are_the_founders_however_many_nodes_there_are(chart):
     expected = [f"highwater-{n}.highwater-nodes.events.svc:7421" for n in range(chart.values["founders"])]
     assert chart.environment("highwater-0")["HIGHWATER__NODE__SEEDS"] == ",".join(expected)
     assert chart.nodes["replicas"] == chart.values["replicas"]
+
+
+def a_pod_with_an_empty_volume_asks_every_pod(chart: Chart) -> None:
+    expected = [f"highwater-{n}.highwater-nodes.events.svc:7421" for n in range(chart.values["replicas"])]
+    assert chart.environment("highwater-0")["HIGHWATER__NODE__PEERS"] == ",".join(expected)
 
 
 def nodes_find_each_other_before_any_is_ready(chart):
@@ -385,6 +397,7 @@ def a_backup_is_pruned_only_after_a_successful_run(chart: Chart) -> None:
 RULES = [
     objects_fit_their_schemas,
     seeds_are_the_founders_however_many_nodes_there_are,
+    a_pod_with_an_empty_volume_asks_every_pod,
     nodes_find_each_other_before_any_is_ready,
     a_node_that_recovers_is_left_alone,
     a_stopping_node_leaves_the_service_before_it_stops_serving,
@@ -470,7 +483,7 @@ def check_upgrades(folder: Path, work: Path) -> None:
 
         def running(values: dict[str, Any], ready: int = 3) -> dict[str, Any]:
             status = {"replicas": 3, "updatedReplicas": 3} | ({"readyReplicas": ready} if ready else {})
-            return {"global": {"running": {"spec": Chart(source, values).nodes, "status": status}}}
+            return {"global": {"running": Chart(source, values).one("StatefulSet", "highwater") | {"status": status}}}
 
         def arguments(job: str, values: dict[str, Any]) -> str:
             return " ".join(Chart(source, values).one("Job", f"highwater-{job}")["spec"]["template"]["spec"]["containers"][0]["args"])
@@ -488,6 +501,15 @@ def check_upgrades(folder: Path, work: Path) -> None:
         assert [it["metadata"]["name"] for it in repair.all("Job")] == ["highwater-config-check"] and "delete pod" in repair.notes
         assert len(Chart(source, running({}, ready=1)).all("Job")) == 2
 
+        five: dict[str, Any] = {"replicas": 5}
+        assert Chart(source, five).pod == Chart(source, {}).pod
+        assert len(Chart(source, running({}, ready=2) | five).all("Job")) == 1, "more pods need no healthy cluster"
+        assert len(Chart(source, running({}, ready=2) | five | tls).all("Job")) == 2
+        (members,) = Chart(source, running(five)).one("Job", "highwater-upgrade-check")["spec"]["template"]["spec"]["initContainers"]
+        assert re.findall(r"highwater-(\d)", members["args"][-1]) == ["3", "4"]
+        for old in (old_image, {"config": {"node.peers": ""}}):
+            assert "HIGHWATER__NODE__PEERS" not in Chart(source, old).environment("highwater-0")
+
         for before, old in enumerate(TLS_STEPS.values()):
             for after, new in enumerate(TLS_STEPS.values()):
                 assert ("one step at a time" in render_error(source, running(old) | new)) == (abs(before - after) > 1), (old, new)
@@ -496,7 +518,7 @@ def check_upgrades(folder: Path, work: Path) -> None:
 
 def write_environments(source: helm.Chart, first_port: int, work: Path) -> None:
     """Writes the variables of four pods for each set of values that scripts/chart runs, as VALUES-NODE.env."""
-    for label, values in (TLS_STEPS | {"misspelt": {"config": {"topics": {"auto_creat": True}}}}).items():
+    for label, values in (TLS_STEPS | EMPTIED | {"misspelt": {"config": {"topics": {"auto_creat": True}}}}).items():
         for pod in range(4):
             lines = []
             for name, value in Chart(source, values | {"shutdownDelaySeconds": 1}).environment(f"highwater-{pod}").items():
@@ -582,9 +604,10 @@ def main(folder, first_port, work):
         write_environments(source, int(first_port), Path(work))
         write_backup_jobs(source, int(first_port), Path(work))
         job = Chart(source, {"upgradeCheck": {"timeout": "10s"}}).one("Job", "highwater-upgrade-check")
-        (check,) = job["spec"]["template"]["spec"]["containers"]
-        arguments = [it.replace("highwater.events.svc:7420", f"127.0.0.1:{first_port}") for it in check["command"] + check["args"]]
-        Path(work, "upgrade-check").write_text("".join(f"{it}\n" for it in arguments))
+        pod = job["spec"]["template"]["spec"]
+        for name, (check,) in {"upgrade-check": pod["containers"], "members-check": pod["initContainers"]}.items():
+            words = [it.replace("highwater.events.svc:7420", f"127.0.0.1:{first_port}") for it in check["command"] + check["args"]]
+            Path(work, name).write_text("".join(f"{on_this_machine(it, 0, int(first_port))}\n" for it in words))
 
 
 main(*sys.argv[1:])

@@ -34,13 +34,13 @@ class Bug(NamedTuple):
 
 
 BUGS = [
-    Bug("C1", "voters ignore racks", "planner/voters.rs", "(count - 1) / 2", "count"),
+    Bug("C1", "voters ignore racks", "planner/voters.rs", "2 * per_rack_max < count", "true"),
     Bug(
         "C1",
         "a dead node keeps its vote",
         "placement/caution.rs",
-        "node.is_destination() || may_return",
-        "node.is_destination() || is_voter",
+        "can_vote || may_return",
+        "can_vote || is_voter",
     ),
     Bug("C1", "balancing ignores racks", "planner/even.rs", "in_rack(to) > in_rack(from)", "false"),
     Bug(
@@ -67,9 +67,9 @@ BUGS = [
     Bug(
         "C3",
         "a node with a stalled disk is preferred as leader",
-        "planner/layout.rs",
-        "self.is_destination() && !self.is_in_maintenance",
-        "self.is_up() && !self.is_leaving",
+        "planner/fitness.rs",
+        "*it != Unfit::UnknownSpace",
+        "*it != Unfit::UnknownSpace && *it != Unfit::Disk",
     ),
     Bug(
         "C4",
@@ -89,8 +89,8 @@ BUGS = [
         "C4",
         "a move waits for a full disk",
         "placement/caution.rs",
-        "node.is_impaired || node.down_for.is_some_and(|it| it >= self.hand_over_after())",
-        "node.down_for.is_some_and(|it| it >= self.hand_over_after())",
+        "is_planned && self.node(*node).is_some_and(is_stranded)",
+        "is_planned && self.node(*node).is_some_and(|it| is_stranded(it) && !it.is_impaired)",
     ),
     Bug(
         "C5",
@@ -120,7 +120,35 @@ BUGS = [
         "self.is_upgrading",
         "false",
     ),
-    Bug("C6", "a replacement fills a disk", "placement/moves.rs", "Room::Safe", "Room::Minimal"),
+    Bug(
+        "C6",
+        "a replacement fills a disk",
+        "planner/layout.rs",
+        "self.share(peak_bytes) < use_max",
+        "purpose == Purpose::Replacement || self.share(peak_bytes) < use_max",
+    ),
+    Bug("C7", "a node has no probation", "peers/stability.rs", "it.uptime < probation", "false"),
+    Bug(
+        "C8",
+        "a dead node stays a member",
+        "placement/caution.rs",
+        "self.metadata.feature_level >= REPLACED_LEVEL",
+        "false",
+    ),
+    Bug(
+        "C9",
+        "a relay is safe to stop",
+        "peers/statuses.rs",
+        "!stopped.contains(it)",
+        "true",
+    ),
+    Bug(
+        "C9",
+        "a leader without a listener is healthy",
+        "health/partitions.rs",
+        "matches!(it, Unfit::NoListener | Unfit::NoStore)",
+        "false",
+    ),
     Bug(
         "A1",
         "a digest ignores the entries",

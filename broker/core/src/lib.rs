@@ -15,6 +15,7 @@ pub mod budget;
 pub mod cluster;
 pub mod env;
 pub mod error;
+pub mod findings;
 pub mod fingerprint;
 mod ids;
 pub mod internal_topics;

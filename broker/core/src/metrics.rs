@@ -8,6 +8,7 @@ mod compact;
 mod conditions;
 mod fetch_sessions;
 mod groups;
+mod health;
 mod mirrors;
 mod names;
 mod partitions;
@@ -43,6 +44,7 @@ use conditions::ConditionSeries;
 use fetch_sessions::FetchSessionSeries;
 pub use groups::GroupGauges;
 use groups::GroupSeries;
+use health::HealthSeries;
 use mirrors::MirrorSeries;
 use names::TopicSeries;
 pub use names::{GroupLag, SERIES_MAX, TopicTraffic};
@@ -224,6 +226,7 @@ pub struct Metrics {
     remote_reads: remote_reads::RemoteReadSeries,
     topics: TopicSeries,
     cluster: parking_lot::Mutex<Option<ClusterFigures>>,
+    health: HealthSeries,
     /// Set with `metrics.compact`.
     compact: Option<parking_lot::Mutex<OwnSeries>>,
 }
@@ -308,6 +311,7 @@ impl Metrics {
             remote_reads: remote_reads::RemoteReadSeries::default(),
             topics: TopicSeries::new(series_max),
             cluster: parking_lot::Mutex::default(),
+            health: HealthSeries::default(),
             compact: is_compact.then(parking_lot::Mutex::default),
         };
         metrics.register_build(commit);
@@ -681,6 +685,7 @@ impl Metrics {
         if let Some(cluster) = &*self.cluster.lock() {
             cluster.register(&mut scraped);
         }
+        self.health.register(&mut scraped);
         // Writing to a `String` cannot fail. If an encoder rejects a value, return the partial
         // output.
         let outcome = encode_registry(&mut text, &self.registry)

@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use highwater_storage::{Disk, RealDisk};
 use highwater_transport::socket_path::SocketPath;
@@ -27,6 +28,7 @@ use crate::env::{Clock, SystemClock, Tasks, random_seed};
 use crate::kafka::client::KafkaSources;
 use crate::net::{Certificates, ConnectionLimiter, NodeTls, wait_until_set};
 use crate::rpc::{CopyGuard, Dialer, GrpcPeerCalls, GrpcPeerStreams, Preflight, Servers};
+use crate::self_check::{ConfigLoader, SelfCheck};
 use crate::service::{FaultHook, Provider, Service, ServiceDeps};
 use crate::tiering::{TieringOptions, Timing};
 use crate::time::ClusterClock;
@@ -92,6 +94,7 @@ pub struct Broker {
     /// The tasks of the other listeners.
     serving: Mutex<Vec<JoinHandle<()>>>,
     streams: Arc<GrpcPeerStreams>,
+    config_loader: Arc<Mutex<Option<ConfigLoader>>>,
     tasks: Tasks,
 }
 
@@ -209,6 +212,7 @@ impl Broker {
         let extensions = NodeExtensions {
             confirmation: config.to_confirmation_policy(),
             balance: config.to_balance_policy(),
+            peers: config.node_peers.clone(),
             finalize_after_ms: config.cluster_finalize_after_ms,
             internal_replication_factor: config.groups.offsets_replication_factor,
             workers: config.node_workers,
@@ -262,8 +266,18 @@ impl Broker {
             serving_clients: Mutex::default(),
             serving: Mutex::new(vec![http]),
             streams,
+            config_loader: Arc::default(),
             tasks,
         };
+        let self_check = SelfCheck {
+            node: broker.node.clone(),
+            service: Arc::clone(&service),
+            metrics: Arc::clone(&metrics),
+            certificates: tls.clone(),
+            loader: Arc::clone(&broker.config_loader),
+            check_files: |config| Self::check_files(config).map_err(|error| error.to_string()),
+        };
+        broker.tasks.spawn(run_until_closed(closing_receiver.clone(), self_check.run().boxed()));
         let tls_reloader =
             tls.clone().reload_forever(reload_interval, broker.tasks.clone(), metrics);
         broker.spawn_background_tasks(&service, ready_sender, tls_reloader, &closing_receiver);
@@ -276,6 +290,15 @@ impl Broker {
         load_certificates(&mut config.clone())?;
         open_store(config, 0)?;
         Provider::open(config).map(|_| ())
+    }
+
+    /// Makes health check the configuration that `load` returns, which the next start would use.
+    /// Does nothing if it fails already: a source such as a pipe cannot be read twice. Blocks.
+    #[doc(hidden)]
+    pub fn watch_config(&self, load: impl Fn() -> Result<Config, String> + Send + Sync + 'static) {
+        if load().is_ok_and(|config| Self::check_files(&config).is_ok()) {
+            *self.config_loader.lock() = Some(Arc::new(load));
+        }
     }
 
     /// Checks that a node with this configuration and version could rejoin the running nodes. It

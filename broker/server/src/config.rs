@@ -55,7 +55,7 @@ pub use web::{WebOptions, WebSection};
 pub const DEFAULT_LISTENER: &str = "default";
 
 /// The prefix that distinguishes the names of Kafka listeners from those of gRPC listeners.
-pub(crate) const KAFKA_PREFIX: &str = "kafka:";
+pub(crate) use crate::cluster::KAFKA_PREFIX;
 /// The default address of the Kafka listener.
 const KAFKA_ADDRESS: &str = "127.0.0.1:9092";
 
@@ -362,6 +362,9 @@ pub struct Config {
     pub log: LogSection,
     /// `node.workers`: the threads that drive replicas; `None`: one for every two available cores.
     pub node_workers: Option<usize>,
+    /// `node.peers`: the internal addresses, besides the seeds, at which a node looks for its
+    /// cluster.
+    pub node_peers: Vec<String>,
     /// `node.shutdown_delay_ms`: how long a stopping node reports that it is not ready, and keeps
     /// serving, before it shuts down.
     pub node_shutdown_delay_ms: u64,
@@ -656,13 +659,21 @@ impl Config {
     }
 
     fn validate_seeds(&self) -> Result<(), ConfigError> {
-        let key = "node.seeds".to_owned();
-        for (index, seed) in self.node.seeds.iter().enumerate() {
+        if self.node.seeds.is_empty() && !self.node_peers.is_empty() {
+            let why = "needs node.seeds, which decides who founds a cluster".to_owned();
+            return Err(ConfigError::Conflict { key: "node.peers".to_owned(), why });
+        }
+        self.validate_list("node.seeds".to_owned(), &self.node.seeds)?;
+        self.validate_list("node.peers".to_owned(), &self.node_peers)
+    }
+
+    fn validate_list(&self, key: String, addresses: &[String]) -> Result<(), ConfigError> {
+        for (index, seed) in addresses.iter().enumerate() {
             check_reachable(seed).map_err(|why| ConfigError::Conflict {
                 key: key.clone(),
                 why: format!("{} {why}", self.display_value(&key, seed)),
             })?;
-            if self.node.seeds.iter().take(index).any(|earlier| earlier == seed) {
+            if addresses.iter().take(index).any(|earlier| earlier == seed) {
                 let why = format!("{} is listed twice", self.display_value(&key, seed));
                 return Err(ConfigError::Conflict { key, why });
             }
@@ -766,7 +777,10 @@ impl Config {
     }
 
     pub(crate) fn to_balance_policy(&self) -> BalancePolicy {
+        let election = Duration::from_millis(self.raft.tick_ms) * self.raft.election_ticks;
         BalancePolicy {
+            // Nodes that detect failures sooner also trust each other sooner.
+            probation: BalancePolicy::PROBATION.min(20 * election),
             replace_after: Duration::from_millis(self.cluster_replace_after_ms),
             check_interval: Duration::from_millis(self.cluster_balance_check_ms),
             move_bytes_per_s: self.cluster_move_bytes_per_second,

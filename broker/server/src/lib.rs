@@ -8,14 +8,15 @@ mod http;
 mod kafka;
 mod net;
 mod rpc;
+mod self_check;
 mod service;
 pub mod service_manager;
 mod traces;
 mod web;
 
 use highwater_broker_core::{
-    access, backoff, budget, cluster, env, error, fingerprint, internal_topics, log_throttle,
-    metrics, open_files, replica, time,
+    access, backoff, budget, cluster, env, error, findings, fingerprint, internal_topics,
+    log_throttle, metrics, open_files, replica, time,
 };
 use highwater_broker_features::{
     groups, mirrors, queues, schedules, schemas, tiering, transactions,

@@ -34,7 +34,19 @@ impl TestCa {
 
     /// Issues a certificate for `sans`, replacing the files of any earlier one with this name.
     pub(crate) fn issue(&self, dir: &Path, name: &str, sans: &[SanType]) -> CertificateFiles {
+        self.issue_until(dir, name, sans, 4096)
+    }
+
+    /// Like `issue`, for a certificate that expires at the start of `year`.
+    pub(crate) fn issue_until(
+        &self,
+        dir: &Path,
+        name: &str,
+        sans: &[SanType],
+        year: i32,
+    ) -> CertificateFiles {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
         params.distinguished_name.push(DnType::CommonName, name);
         params.subject_alt_names = sans.to_vec();
         let key = KeyPair::generate().unwrap();

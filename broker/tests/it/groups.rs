@@ -496,11 +496,14 @@ async fn invalid_joins_and_commits_are_rejected() {
         let status = clients.try_join(init).await.map(drop).unwrap_err();
         assert_eq!(reason(&status), expected, "{status}");
     }
-    // The health check reports the rejected member.
-    let health = clients.cluster().get_health(v1::GetHealthRequest {}).await.unwrap().into_inner();
-    let problems = health.problems.join("\n");
-    assert!(problems.contains("group 'billing' rejected a join"), "{problems}");
-    assert!(problems.contains("groups.members"), "{problems}");
+    until("health reporting the rejected member", || async {
+        let health = clients.cluster().get_health(v1::GetHealthRequest {}).await.unwrap();
+        let is_rejection = |it: &String| {
+            it.contains("group 'billing' rejected a join") && it.contains("groups.members")
+        };
+        health.get_ref().problems.iter().any(is_rejection)
+    })
+    .await;
     let commit = |topic: &str, partition, offset| v1::CommitOffsetsRequest {
         group: "other".into(),
         offsets: vec![v1::CommittedOffset {

@@ -104,6 +104,7 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
             "BalanceService/ListNodeStates",
             "ClusterService/CheckHealth",
             "ClusterService/GetHealth",
+            "HealthService/Survey",
             "MirrorService/Describe",
             "MirrorService/List",
             "MirrorVerificationService/Verify",

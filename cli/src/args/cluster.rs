@@ -4,12 +4,12 @@ use std::fmt;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::output::parse_duration;
 
 /// Whether the cluster balances itself and replaces dead nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum BalanceMode {
     On,
@@ -39,7 +39,7 @@ pub(crate) enum Cluster {
     ///
     /// Also lists findings about groups, queues, schedules, schemas, mirrors and uploads. They do
     /// not change the exit code, but the first line states if events are at risk or a check has
-    /// failed. Their JSON key is `attention`, which is null with --wait.
+    /// failed. In JSON, `findings` has everything, each with its remedies.
     Health {
         /// Wait up to --timeout until the cluster is healthy and no change is in progress. Exits
         /// early with 10 if a problem needs an operator.
@@ -59,8 +59,13 @@ pub(crate) enum Cluster {
     },
     /// List the nodes, with their votes, racks and free space.
     ///
-    /// The state 'draining' means that the node is being removed.
-    Members,
+    /// In JSON, a node that is being removed has the state 'draining'.
+    Members {
+        /// Exit with 10 if a member has one of these internal addresses. Use it before you delete
+        /// machines.
+        #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+        none_at: Vec<String>,
+    },
     /// Show what is moving and why, or turn automatic balancing on or off.
     ///
     /// Lists the first 100 moves in progress. The cluster is balanced only if there are no moves
@@ -217,4 +222,7 @@ pub(crate) struct LostEvents {
     /// Print from this offset. Default: the first that the partition may lack.
     #[arg(long, requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
     pub(crate) offset: Option<i64>,
+    /// Delete the selected copies of --node, to free their space.
+    #[arg(long, requires = "node", conflicts_with = "offset")]
+    pub(crate) delete: bool,
 }

@@ -16,9 +16,11 @@ use std::collections::BTreeMap;
 use highwater_client::{Acl, Admin, Client, NewTopic, TopicListing, inspection};
 
 use self::dry_run::Checks;
+use super::balance::{self, BALANCE_LEVEL};
 use super::{Session, losses};
 use crate::acl;
 use crate::args::Apply;
+use crate::args::BalanceMode;
 use crate::deletion::{confirm_or_warn, warn_if_unit_is_missing};
 use crate::failure::{Exit, Failure};
 use crate::manifest::{AuthSetting, GapKind, Manifest, Rejection, matches_any, split_settings};
@@ -220,6 +222,10 @@ async fn plan(
         schedules::plan(session, client, manifest, &steps, &mut checks, with_removals).await?;
     steps.extend(schedules);
     steps.extend(users::plan(session, admin, manifest).await?);
+    if let Some(desired) = manifest.balancing {
+        session.require_feature_level(admin, "'balancing'", BALANCE_LEVEL).await?;
+        steps.extend(Step::balancing(balance::mode(session, admin).await?, desired));
+    }
     for name in existing.keys().filter(|name| !manifest.topics.contains_key(**name)) {
         let is_in_use = planned.topics.contains(*name)
             || mirrored.is_read_only(name)
@@ -386,6 +392,9 @@ async fn execute(session: &Session, client: &Client, batch: &[Step]) -> Result<(
         }
         Action::CreateAcls(_) => session.with_timeout(&context, admin.create_acls(&acls)).await,
         Action::DeleteAcls(_) => session.with_timeout(&context, admin.delete_acls(&acls)).await,
+        Action::SetBalancing(mode) => {
+            session.with_timeout(&context, admin.set_balance(*mode == BalanceMode::On)).await
+        }
         Action::SetAuth { to, .. } => {
             session.with_timeout(&context, admin.set_auth((*to).into())).await?;
             if *to == AuthSetting::On {

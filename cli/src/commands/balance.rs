@@ -23,6 +23,10 @@ async fn read(session: &Session, admin: &Admin) -> Result<Balance, Failure> {
     balance.map_err(|failure| hint_on_timeout(failure, SLOW_PLAN_HINT))
 }
 
+pub(super) async fn mode(session: &Session, admin: &Admin) -> Result<BalanceMode, Failure> {
+    Ok(read(session, admin).await?.is_on.into())
+}
+
 const SLOW_PLAN_HINT: &str = "planning takes longer in a large or busy cluster: try a longer \
     --timeout, or check 'broker-cli cluster health'";
 const SLOW_START_HINT: &str = "some moves may have started, which 'broker-cli cluster balance' \

@@ -52,7 +52,7 @@ pub(crate) async fn info(session: &Session) -> Result<(), Failure> {
     })
 }
 
-pub(crate) async fn members(session: &Session) -> Result<(), Failure> {
+pub(crate) async fn members(session: &Session, none_at: &[String]) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     let cluster = session.with_timeout("listing nodes", admin.cluster_info_for_display()).await?;
     let conditions = known_conditions(session, &admin).await;
@@ -61,10 +61,18 @@ pub(crate) async fn members(session: &Session) -> Result<(), Failure> {
         let condition = conditions.iter().find(|condition| condition.node_id == node.id);
         node.condition = condition.map(Into::into).unwrap_or_default();
     }
+    let unwanted = nodes.iter().find(|node| none_at.contains(&node.internal_address));
+    let failure = unwanted.map(|NodeView { id, internal_address, .. }| {
+        Failure::new(Exit::Unhealthy, format!("node {id} at {internal_address} is still a member"))
+            .hint(format!("first run 'broker-cli cluster remove-node {id} --wait'"))
+    });
+    let replaced = conditions.iter().filter(|it| it.is_replaced).map(|it| it.node_id);
+    nodes.extend(replaced.map(|id| NodeView { state: "replaced".into(), ..NodeView::removed(id) }));
     nodes.extend(cluster.removed_nodes.into_iter().map(NodeView::removed));
     output::show(session.format(), &nodes, |nodes| {
         table(&MEMBER_HEADINGS, nodes.iter().map(member_row))
-    })
+    })?;
+    failure.map_or(Ok(()), Err)
 }
 
 /// Returns no conditions if they cannot be read, because any user of any version may list the nodes.
@@ -86,7 +94,8 @@ fn member_row(node: &NodeView) -> [String; MEMBER_HEADINGS.len()] {
         node.id.to_string(),
         text(&node.address),
         text(&node.internal_address),
-        node.state.clone(),
+        // People would take the wire's name for the effect of `cluster drain`.
+        node.state.replace("draining", "removing"),
         yes_or_no(node.alive).to_owned(),
         node.leaders.to_string(),
         node.replicas.to_string(),

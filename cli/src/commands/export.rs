@@ -11,11 +11,13 @@ use highwater_client::{Auth, Client, Quota, Right};
 
 use super::Session;
 use super::apply::users::access_state;
+use super::balance::{self, BALANCE_LEVEL};
 use super::mirror::list_active;
 use super::queue::{definitions_if_supported, share_group_configs};
 use super::quota::all_quotas;
 use super::schema::read::{all_if_supported, registry_settings};
 use crate::acl::{self, AclEntry};
+use crate::args::BalanceMode;
 use crate::failure::Failure;
 use crate::manifest::{
     Manifest, MirrorEntry, QueueEntry, RightText, Setting, ShareGroupEntry, TopicEntry, UserEntry,
@@ -80,6 +82,12 @@ async fn read(session: &Session, client: &Client) -> Result<Manifest, Failure> {
     // Omit `open`: it is the default for a new cluster, and applying it would turn authorization
     // off on an existing one.
     manifest.auth = (auth != Auth::Open).then(|| auth.into());
+    let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
+    if cluster.broker.feature_level >= BALANCE_LEVEL {
+        // A new cluster has it on.
+        let mode = balance::mode(session, admin).await?;
+        manifest.balancing = Some(mode).filter(|it| *it == BalanceMode::Off);
+    }
     Ok(manifest)
 }
 

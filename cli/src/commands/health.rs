@@ -8,6 +8,10 @@ use std::fmt;
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use highwater_client::health::{
+    HealthFinding, HealthFindingView, HealthReport, Severity, attention_of, check_of,
+    cluster_finding,
+};
 use highwater_client::inspection::{Attention, is_risk};
 use highwater_client::{Admin, HealthCheck, escape, reason};
 use indicatif::ProgressBar;
@@ -18,7 +22,6 @@ use super::diagnosis::{no_response, reachability_problem};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, bullets};
-use crate::views::HealthView;
 
 /// The interval between checks with `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -34,18 +37,43 @@ const RISKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 const HEALTH_CONTEXT: &str = "checking the cluster's health";
 
-/// The kinds of findings that the table already has as problems or notices.
+/// The kinds that `attention` has, but that the table shows as problems or notices.
 const HEALTH_KINDS: [&str; 3] = ["node_down", "cluster_problem", "transaction_open"];
+/// The kinds that mean that a part of the survey has failed.
+const UNCHECKED_KINDS: [&str; 2] = ["unchecked", "balance_unchecked"];
 /// The findings of one kind in the table.
 const FINDINGS_SHOWN_MAX: usize = 10;
 
 /// The output of `cluster health`.
 #[derive(Debug, Serialize)]
-struct ReportView {
-    #[serde(flatten)]
-    health: HealthView,
-    /// Null with `--wait`, which gates maintenance, and if the broker did not report it.
+struct HealthView {
+    healthy: bool,
+    problems: Vec<String>,
+    leaderless_partitions: u32,
+    under_replicated_partitions: u32,
+    dead_nodes: Vec<u64>,
+    in_progress: Vec<String>,
+    notices: Vec<String>,
+    /// Null with `--wait`, which gates maintenance.
     attention: Option<Attention>,
+    findings: Vec<HealthFindingView>,
+}
+
+impl HealthView {
+    fn new(report: &HealthReport, wait: bool) -> Self {
+        let HealthCheck { is_safe, problems, in_progress, notices, .. } = check_of(report);
+        Self {
+            healthy: if wait { is_safe } else { report.is_healthy },
+            problems: problems.into_iter().map(|problem| problem.text).collect(),
+            leaderless_partitions: report.leaderless_partitions,
+            under_replicated_partitions: report.under_replicated_partitions,
+            dead_nodes: report.dead_node_ids.clone(),
+            in_progress,
+            notices,
+            attention: (!wait).then(|| attention_of(report)),
+            findings: report.findings.iter().map(Into::into).collect(),
+        }
+    }
 }
 
 /// What an operator wants to stop.
@@ -72,76 +100,40 @@ struct StopView<'a> {
     stop: &'a Stop,
     safe: bool,
     problems: Vec<String>,
+    notices: Vec<String>,
 }
 
-/// The result of one check that `--wait` repeats.
-struct Attempt {
-    check: HealthCheck,
-    /// Nodes that no call reaches. They are probed only if the check passed.
-    unreachable: Vec<String>,
-    /// The summary to print; only present if the check of the whole cluster passed.
-    summary: Option<HealthView>,
-}
-
-impl Attempt {
-    fn passed(&self) -> bool {
-        self.check.is_safe && self.unreachable.is_empty()
-    }
-
-    fn needs_operator(&self) -> bool {
-        !self.unreachable.is_empty()
-            || self.check.problems.iter().any(|problem| problem.needs_operator)
-    }
-
-    fn problems(&self) -> Vec<String> {
-        let problems = self.check.problems.iter().map(|problem| problem.text.clone());
-        problems.chain(self.unreachable.iter().cloned()).collect()
-    }
-}
-
-/// Prints the cluster's health. With `wait`, first runs [`wait_until_check_passes`].
+/// Prints the cluster's health. With `wait`, prints the first survey that passes, or the last.
 pub(crate) async fn health(session: &Session, wait: bool) -> Result<(), Failure> {
-    let (health, attention, has_failed_check) = match wait {
-        true => {
-            let health = wait_for_health(session).await?;
-            let (risks, is_complete) = risks(session, health.healthy).await;
-            (health, risks, !is_complete)
-        }
-        false => {
-            let admin = session.connect().await?.admin();
-            let attention =
-                session.with_timeout("checking what needs attention", admin.attention());
-            let (health, attention) = tokio::join!(current_health(session, &admin), attention);
-            let health = health?;
-            let failure =
-                attention.as_ref().err().filter(|it| !it.has_reason(reason::UNIMPLEMENTED));
-            if let Some(failure) = failure {
-                output::notice(&format!("warning: {}", failure.message()));
-            }
-            let has_failed_check = failure.is_some();
-            (health, attention.ok(), has_failed_check)
-        }
+    let report = match wait {
+        true => repeat_until_safe(session, async || survey(session, false).await, check_of).await?,
+        false => survey(session, true).await?,
     };
-    let report = ReportView { health, attention: attention.clone().filter(|_| !wait) };
-    output::show(session.format(), &report, |ReportView { health, .. }| {
+    let view = HealthView::new(&report, wait);
+    let (attention, is_complete) = match wait {
+        true => risks(session, view.healthy).await,
+        false => (view.attention.clone(), true),
+    };
+    let is_unchecked = |finding: &HealthFinding| UNCHECKED_KINDS.contains(&&*finding.kind);
+    let has_failed_check = !is_complete || report.findings.iter().any(is_unchecked);
+    output::show(session.format(), &view, |health| {
         let headline = headline(health, attention.as_ref(), has_failed_check);
-        let mut text = format!("{}\n", escape::line(&headline));
-        if !health.healthy {
-            text += &bullets(&health.problems);
-        }
-        if !health.in_progress.is_empty() {
-            text += &format!("in progress\n{}", bullets(&health.in_progress));
-        }
-        if !health.notices.is_empty() {
-            text += &format!("notices\n{}", bullets(&health.notices));
-        }
+        let mut text = format!("{}\n{}", escape::line(&headline), bullets(&health.problems));
         let findings = attention.as_ref().map(attention_lines).unwrap_or_default();
-        if !findings.is_empty() {
-            text += &format!("needs attention\n{}", bullets(&findings));
+        for (heading, lines) in [
+            ("in progress", &health.in_progress),
+            ("notices", &health.notices),
+            ("needs attention", &findings),
+        ] {
+            text += &section(heading, lines);
         }
         text
     })?;
-    if report.health.healthy { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
+    if view.healthy { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
+}
+
+fn section(heading: &str, lines: &[String]) -> String {
+    if lines.is_empty() { String::new() } else { format!("{heading}\n{}", bullets(lines)) }
 }
 
 fn headline(health: &HealthView, attention: Option<&Attention>, has_failed_check: bool) -> String {
@@ -158,11 +150,10 @@ fn headline(health: &HealthView, attention: Option<&Attention>, has_failed_check
             count => format!("unhealthy: {count} partitions are down"),
         },
     };
-    let is_incomplete = has_failed_check || attention.is_some_and(has_unchecked);
     match attention.and_then(|it| it.events_at_risk.as_ref()) {
         Some(why) if health.healthy => format!("{verdict}, but events are at risk: {why}"),
         Some(why) => format!("{verdict}; events are at risk: {why}"),
-        None if health.healthy && is_incomplete => {
+        None if health.healthy && has_failed_check => {
             format!("{verdict}, but not everything could be checked")
         }
         None => verdict,
@@ -222,35 +213,20 @@ fn attention_lines(attention: &Attention) -> Vec<String> {
     lines
 }
 
-async fn current_health(session: &Session, admin: &Admin) -> Result<HealthView, Failure> {
-    let mut health = summary(session, admin).await?;
-    // A broker of the first release cannot report notices, so ignore an error.
-    if let Ok(check) = admin.check_health(None).await {
-        health.in_progress.retain(|text| !check.notices.contains(text));
-        health.notices = check.notices;
+/// Surveys the cluster, and adds the nodes that no call from here reaches.
+async fn survey(session: &Session, includes_applications: bool) -> Result<HealthReport, Failure> {
+    let admin = session.connect().await?.admin();
+    let report = session.with_timeout(HEALTH_CONTEXT, admin.survey_health(includes_applications));
+    let mut report = report.await?;
+    // A wait probes only once nothing else holds it up, because a probe may take long.
+    if includes_applications || report.is_settled() {
+        for cause in unreachable_nodes(session, &admin, &report.dead_node_ids).await? {
+            let mut finding = cluster_finding("node_unreachable", Severity::Problem, cause);
+            (finding.needs_operator, report.is_healthy) = (true, false);
+            report.findings.push(finding);
+        }
     }
-    let unreachable = unreachable_nodes(session, admin, &health.dead_nodes).await?;
-    health.healthy &= unreachable.is_empty();
-    health.problems.extend(unreachable);
-    Ok(health)
-}
-
-/// Waits for the cluster to be healthy, and reports the result of the last attempt. It does not
-/// check again afterwards, because a transient problem could then fail the command before its
-/// timeout.
-async fn wait_for_health(session: &Session) -> Result<HealthView, Failure> {
-    let last = wait_until_check_passes(session, None).await?;
-    let (healthy, problems) = (last.passed(), last.problems());
-    let counts = match last.summary {
-        Some(summary) => summary,
-        None => summary(session, &session.connect().await?.admin()).await?,
-    };
-    let HealthCheck { in_progress, notices, .. } = last.check;
-    Ok(HealthView { healthy, problems, in_progress, notices, ..counts })
-}
-
-async fn summary(session: &Session, admin: &Admin) -> Result<HealthView, Failure> {
-    Ok(session.with_timeout(HEALTH_CONTEXT, admin.health()).await?.into())
+    Ok(report)
 }
 
 /// Describes each live node that no call reaches, directly or through another node.
@@ -268,52 +244,68 @@ async fn unreachable_nodes(
     Ok(futures::future::join_all(probes).await.into_iter().flatten().collect())
 }
 
-/// Prints whether a node or a rack can be stopped now. With `wait`, first runs
-/// [`wait_until_check_passes`].
+/// Prints whether a node or a rack can be stopped now. With `wait`, prints the first check that
+/// passes, or the last.
 pub(crate) async fn check_safe_to_stop(
     session: &Session,
     stop: &Stop,
     wait: bool,
 ) -> Result<(), Failure> {
-    let last = match wait {
-        true => wait_until_check_passes(session, Some(stop)).await?,
-        false => attempt(session, Some(stop)).await?,
+    let attempt = async || {
+        let admin = session.connect().await?.admin();
+        let checked = match stop {
+            Stop::Node(node) => admin.check_health(Some(*node)).await,
+            Stop::Rack(rack) => admin.check_health_without_rack(rack).await,
+        };
+        session.with_timeout(HEALTH_CONTEXT, std::future::ready(checked)).await
     };
-    let view = StopView { stop, safe: last.passed(), problems: last.problems() };
-    output::show(session.format(), &view, |view| match view.safe {
-        true => format!("{stop} is safe to stop\n"),
-        false => format!("{stop} is not safe to stop now\n{}", bullets(&view.problems)),
+    let check = match wait {
+        true => repeat_until_safe(session, attempt, HealthCheck::clone).await?,
+        false => attempt().await?,
+    };
+    let problems = check.problems.into_iter().map(|problem| problem.text).collect();
+    let view = StopView { stop, safe: check.is_safe, problems, notices: check.notices };
+    output::show(session.format(), &view, |view| {
+        let verdict = if view.safe { "safe to stop" } else { "not safe to stop now" };
+        format!(
+            "{stop} is {verdict}\n{}{}",
+            bullets(&view.problems),
+            section("notices", &view.notices)
+        )
     })?;
     if view.safe { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
 }
 
-/// Repeats the check until it passes, the timeout expires, or a problem needs an operator. Returns
-/// the last attempt.
-async fn wait_until_check_passes(
+/// Repeats an attempt until its check passes, the timeout expires, or a problem needs an operator.
+/// Returns the last result.
+async fn repeat_until_safe<T>(
     session: &Session,
-    stop: Option<&Stop>,
-) -> Result<Attempt, Failure> {
+    attempt: impl AsyncFn() -> Result<T, Failure>,
+    check_of: fn(&T) -> HealthCheck,
+) -> Result<T, Failure> {
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
     let mut stuck_since = None;
     let last = loop {
-        let last = attempt(session, stop).await;
-        stuck_since = match &last {
-            Ok(last) if last.needs_operator() => stuck_since.or_else(|| Some(env::now())),
-            _ => None,
-        };
+        let last = attempt().await;
+        let check = last.as_ref().map(check_of);
+        let needs_operator =
+            check.as_ref().is_ok_and(|it| it.problems.iter().any(|it| it.needs_operator));
+        stuck_since = needs_operator.then(|| stuck_since.unwrap_or_else(env::now));
         let is_stuck = stuck_since.is_some_and(|since| env::now() >= since + STUCK_TIMEOUT);
-        let is_done = match &last {
-            Ok(last) => last.passed() || is_stuck,
+        let is_done = match &check {
+            Ok(check) => check.is_safe || is_stuck,
             Err(failure) => failure.exit_code() == Exit::Usage as u8,
         };
         if is_done || env::now() >= deadline {
             break last;
         }
         if let Some(spinner) = &spinner {
-            let message = match &last {
-                Ok(last) if last.problems().is_empty() => last.check.in_progress.join("; "),
-                Ok(last) => last.problems().join("; "),
+            let message = match check {
+                Ok(check) if check.problems.is_empty() => check.in_progress.join("; "),
+                Ok(check) => {
+                    Vec::from_iter(check.problems.into_iter().map(|it| it.text)).join("; ")
+                }
                 Err(_) => "waiting for a node to respond".to_owned(),
             };
             spinner.set_message(escape::line(&message).into_owned());
@@ -327,31 +319,6 @@ async fn wait_until_check_passes(
     last
 }
 
-async fn attempt(session: &Session, stop: Option<&Stop>) -> Result<Attempt, Failure> {
-    let admin = session.connect().await?.admin();
-    let checked = match stop {
-        None => admin.check_health(None).await,
-        Some(Stop::Node(node)) => admin.check_health(Some(*node)).await,
-        Some(Stop::Rack(rack)) => admin.check_health_without_rack(rack).await,
-    };
-    let check = match checked {
-        // The first release has no `CheckHealth` RPC.
-        Err(error) if error.reason() == reason::UNIMPLEMENTED && stop.is_none() => {
-            session.with_timeout(HEALTH_CONTEXT, legacy_check(&admin)).await?
-        }
-        checked => session.with_timeout(HEALTH_CONTEXT, std::future::ready(checked)).await?,
-    };
-    if !check.is_safe || stop.is_some() {
-        return Ok(Attempt { check, unreachable: Vec::new(), summary: None });
-    }
-    let summary = Some(summary(session, &admin).await?);
-    Ok(Attempt { check, unreachable: unreachable_nodes(session, &admin, &[]).await?, summary })
-}
-
-async fn legacy_check(admin: &Admin) -> Result<HealthCheck, highwater_client::AdminError> {
-    Ok(admin.health().await?.into())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -359,26 +326,38 @@ mod tests {
     #[tokio::test]
     async fn failed_look_for_risks_is_not_reported_as_plainly_healthy() {
         let (risks, is_complete) = look_for_risks(async || Err(Failure::error("")), true).await;
-        let health = HealthView {
-            healthy: true,
-            problems: Vec::new(),
-            leaderless_partitions: 0,
-            under_replicated_partitions: 0,
-            dead_nodes: Vec::new(),
-            in_progress: Vec::new(),
-            notices: Vec::new(),
-        };
+        let mut report = HealthReport::default();
+        report.is_healthy = true;
+        let health = HealthView::new(&report, true);
         let headline = headline(&health, risks.as_ref(), !is_complete);
         assert_eq!(headline, "healthy, but not everything could be checked");
     }
 
     #[test]
+    fn json_keeps_its_keys_and_adds_the_findings() {
+        let mut report = HealthReport::default();
+        let cause = "node 2 is dead".to_owned();
+        report.findings.push(cluster_finding("node_down", Severity::Problem, cause));
+        (report.under_replicated_partitions, report.dead_node_ids) = (6, vec![2]);
+        let json = serde_json::to_string(&HealthView::new(&report, true)).unwrap();
+        insta::assert_snapshot!(json, @r#"{"healthy":false,"problems":["node 2 is dead"],"leaderless_partitions":0,"under_replicated_partitions":6,"dead_nodes":[2],"in_progress":[],"notices":[],"attention":null,"findings":[{"kind":"node_down","severity":"problem","resource":"cluster","name":null,"cause":"node 2 is dead","advice":null,"remedies":[],"needs_operator":false}]}"#);
+    }
+
+    #[test]
     fn verdict_has_the_key_of_what_would_be_stopped() {
         let json = |stop: Stop| {
-            serde_json::to_string(&StopView { stop: &stop, safe: true, problems: Vec::new() })
+            serde_json::to_string(&StopView {
+                stop: &stop,
+                safe: true,
+                problems: vec![],
+                notices: vec![],
+            })
         };
-        assert_eq!(json(Stop::Node(2)).unwrap(), r#"{"node":2,"safe":true,"problems":[]}"#);
+        assert_eq!(
+            json(Stop::Node(2)).unwrap(),
+            r#"{"node":2,"safe":true,"problems":[],"notices":[]}"#
+        );
         let rack = json(Stop::Rack("a".into())).unwrap();
-        assert_eq!(rack, r#"{"rack":"a","safe":true,"problems":[]}"#);
+        assert_eq!(rack, r#"{"rack":"a","safe":true,"problems":[],"notices":[]}"#);
     }
 }

@@ -58,6 +58,10 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
             && args.directory.as_ref().is_none_or(|directory| *directory == copy.directory)
     };
     let mut copies: Vec<SetAsideCopy> = listed.copies.into_iter().filter(is_selected).collect();
+    if let Some(node) = args.node.filter(|_| args.delete) {
+        let is_all = args.topic.is_none() && args.directory.is_none();
+        return delete(session, &admin, node, (!is_all).then_some(&copies[..])).await;
+    }
     copies.sort_by(|a, b| (name(a), a.partition).cmp(&(name(b), b.partition)));
     let comparisons = stream::iter(copies.iter_mut().filter(|_| args.offset.is_none())).map(Ok);
     let compare = comparisons.try_for_each_concurrent(CONCURRENT_COMPARISONS_MAX, async |copy| {
@@ -78,6 +82,28 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     }
     let (copy, ranges) = choose(&copies, args.offset)?;
     print_events(&admin, copy, &ranges).await
+}
+
+/// Deletes the `selected` copies of a node, or else all that it has set aside.
+async fn delete(
+    session: &Session,
+    admin: &Admin,
+    node: u64,
+    selected: Option<&[SetAsideCopy]>,
+) -> Result<(), Failure> {
+    let what = match selected {
+        Some([]) => return Err(Failure::new(Exit::NotFound, "found no such copy")),
+        Some(copies) => Vec::from_iter(copies.iter().map(|it| it.directory.as_str())).join(", "),
+        None => "all that is set aside".to_owned(),
+    };
+    let loss = format!("deletes {what} on node {node}, with any events that their partitions lack");
+    output::confirm(session.yes, &loss)?;
+    let directories = selected.unwrap_or_default().iter().map(|it| it.directory.clone());
+    let deleted = admin.delete_set_aside(node, directories.collect()).await;
+    let deleted = deleted.map_err(|error| Failure::from(error).context("deleting the copies"))?;
+    output::show(session.format(), &serde_json::json!({"node": node, "deleted": deleted}), |_| {
+        format!("deleted {} on node {node}\n", count(deleted, "replica"))
+    })
 }
 
 /// Returns the offsets at which the partition may lack a copy's events, in order.

@@ -59,8 +59,12 @@ pub(super) fn resources(path: &Path, document: &Node) -> Vec<(String, Origin)> {
             "subjects" => "subject",
             "users" => "user",
             "client-quotas" => "client",
-            name @ ("auth" | "schema-registry") => {
-                let what = if name == "auth" { "authorization" } else { SCHEMA_REGISTRY };
+            name @ ("auth" | "balancing" | "schema-registry") => {
+                let what = match name {
+                    "auth" => "authorization",
+                    "schema-registry" => SCHEMA_REGISTRY,
+                    name => name,
+                };
                 add(what.to_owned(), format!("'{name}'"), section, content);
                 continue;
             }

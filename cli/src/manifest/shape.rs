@@ -136,6 +136,7 @@ const SECTIONS: &[(&str, Shape)] = &[
     ("acls", List(&Checked(&RULE, |rule| deserialize::<AclEntry>(rule).map(drop)))),
     ("mirrors", Named(&Fields(&[("topics", Required(&PATTERNS))]))),
     ("auth", OneOf(&["open", "observe", "on"])),
+    ("balancing", OneOf(&["on", "off"])),
     ("prune", PRUNE),
 ];
 

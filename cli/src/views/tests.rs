@@ -132,15 +132,6 @@ fn cluster_views_have_stable_json_keys() {
     assert_snapshot!(json(&ClusterView::from(cluster)), @r#"{"cluster_id":"c0ffee","version":"0.1.0","feature_level":1,"metadata_leader":1,"nodes":2,"nodes_alive":1,"topics":1,"partitions":6}"#);
     assert_snapshot!(json(&NodeView::from(node(1, true))), @r#"{"id":1,"address":"h1:7420","internal_address":"h1:7421","alive":true,"leaders":2,"replicas":6,"version":"0.1.0","state":"active","rack":"r1","voter":null,"disk_free_bytes":null,"disk_capacity_bytes":null,"disk_stalled":null,"drained":null,"drained_until_ms":null}"#);
     assert_snapshot!(json(&NodeView::removed(7)), @r#"{"id":7,"address":"","internal_address":"","alive":false,"leaders":0,"replicas":0,"version":"","state":"removed","rack":"","voter":false,"disk_free_bytes":null,"disk_capacity_bytes":null,"disk_stalled":null,"drained":false,"drained_until_ms":null}"#);
-    let health = ClusterHealth {
-        healthy: false,
-        problems: vec!["node 2 does not respond".to_owned()],
-        leaderless_partitions: 0,
-        under_replicated_partitions: 6,
-        dead_nodes: vec![2],
-        in_progress: vec!["node 3 is draining".to_owned()],
-    };
-    assert_snapshot!(json(&HealthView::from(health)), @r#"{"healthy":false,"problems":["node 2 does not respond"],"leaderless_partitions":0,"under_replicated_partitions":6,"dead_nodes":[2],"in_progress":["node 3 is draining"],"notices":[]}"#);
     let plan = RebalancePlan {
         moves: vec![PlannedMove {
             topic: "orders".to_owned(),

@@ -156,3 +156,15 @@ fn plan_shows_side_effects_and_a_new_event_beside_a_new_rule() {
     ~ schedule tidy  every 1h -> every 2h, catch-up: 1m -> 5m, replaces its event (value: "a" -> "b")
     "#);
 }
+
+#[test]
+fn balancing_mode_is_applied_and_exported() {
+    let cluster = Cluster::start_with(|_| {});
+    assert!(!cluster.run_ok(&["export"]).contains("balancing"));
+    assert!(apply(&cluster, &[], "balancing: off").status.success());
+    let exported = cluster.run_ok(&["export"]);
+    assert!(apply(&cluster, &[], "balancing: on").status.success());
+    assert!(cluster.run_ok(&["cluster", "balance"]).contains("balancing  on"));
+    assert!(apply(&cluster, &[], &exported).status.success());
+    assert!(cluster.run_ok(&["cluster", "balance"]).contains("balancing  off"));
+}

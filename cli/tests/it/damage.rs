@@ -57,9 +57,9 @@ impl Nodes {
     /// Waits until the cluster misses only this node, and so places no replica there.
     fn until_dead(&self, node: u64) {
         self.runtime.block_on(until("the node is missed", || async {
-            let health =
-                serde_json::from_slice::<Value>(&self.run("cluster health -o json").stdout);
-            health.is_ok_and(|health| health["dead_nodes"] == json!([node]))
+            let members =
+                serde_json::from_slice::<Vec<Value>>(&self.run("cluster members -o json").stdout);
+            members.is_ok_and(|all| all.iter().any(|it| it["id"] == node && it["alive"] == false))
         }));
     }
 
@@ -235,6 +235,15 @@ fn both_sides_of_a_conflict_end_up_in_the_topic() {
     let mut events: Vec<String> = nodes.run_ok("consume orders").lines().map(Into::into).collect();
     events.sort();
     assert_eq!(events, ["common", "other", "others", "paid"]);
+
+    nodes.until_output("cluster health", "lost-events --delete");
+    let health: Value = serde_json::from_str(&nodes.run_ok("cluster health -o json")).unwrap();
+    let findings = health["findings"].as_array().unwrap().iter();
+    for finding in findings.filter(|it| it["kind"] == "set_aside_copies") {
+        let words = finding["remedies"][0][0]["arguments"].as_array().unwrap().iter();
+        nodes.run_ok(&Vec::from_iter(words.map(|it| it.as_str().unwrap())).join(" "));
+    }
+    assert!(!nodes.run_ok("cluster health").contains("set-aside"));
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
     run_ok("schedule list");
 
     (1..3).for_each(|index| runtime.block_on(cluster.start_node(index)));
-    assert_eq!(run_ok("cluster health --wait"), "healthy\n");
+    assert!(run_ok("cluster health --wait").starts_with("healthy\n"));
     for describe in ["topic describe orders -o json", "topic describe __scheduled -o json"] {
         assert_eq!(json(describe)["partitions"][1]["replicas"].as_array().map(Vec::len), Some(3));
     }
@@ -123,7 +123,7 @@ fn one_command_recovers_a_cluster_that_was_restored_from_snapshots_of_different_
         let recovered = run("cluster recover --all --yes");
         assert!(recovered.status.success(), "{recovered:?}");
     });
-    assert_eq!(stdout(&run("cluster health --wait")), "healthy\n");
+    assert!(stdout(&run("cluster health --wait")).starts_with("healthy\n"));
     assert_eq!(stdout(&run("consume orders")), "0\n1\n2\n");
     runtime.block_on(cluster.stop());
 }

@@ -70,6 +70,7 @@ methods! {
     GroupService.Describe(GroupServiceDescribeRequest) -> GroupServiceDescribeResponse;
     GroupService.FetchOffsets(FetchOffsetsRequest) -> FetchOffsetsResponse;
     GroupService.ResetOffsets(ResetOffsetsRequest) -> ResetOffsetsResponse;
+    HealthService.Survey(SurveyHealthRequest) -> HealthReport;
     InspectionService.GetAttention(GetAttentionRequest) -> GetAttentionResponse;
     InspectionService.PreviewLoss(PreviewLossRequest) -> PreviewLossResponse;
     LossService.Preview(LossServicePreviewRequest) -> PreviewLossResponse;
@@ -141,6 +142,7 @@ methods! {
         -> ShareGroupServiceListConfigsResponse;
     ShareGroupService.UpdateConfig(ShareGroupServiceUpdateConfigRequest)
         -> ShareGroupServiceUpdateConfigResponse;
+    SetAsideService.Delete(DeleteSetAsideRequest) -> DeleteSetAsideResponse;
     SetAsideService.List(ListSetAsideRequest) -> ListSetAsideResponse;
     SetAsideService.Read(ReadSetAsideRequest) -> ReadSetAsideResponse;
     TopicService.Create(TopicServiceCreateRequest) -> TopicServiceCreateResponse;

@@ -49,6 +49,7 @@ const UNCHECKED: &[(&str, &[&str])] = &[
             "authentication.log_out",
         ],
     ),
+    ("it only notes that clients use a listener", &["cluster.record_listener_use"]),
     (
         "they only reject or end a request",
         &[

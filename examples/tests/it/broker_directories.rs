@@ -15,11 +15,11 @@ const DIRECTORIES: &[(&str, &str)] = &[
     // Protocols. Only `rpc/peers` may use `cluster`, which `architecture.rs` checks.
     ("rpc", "service groups cluster access budget config error metrics net traces"),
     ("kafka", "service mirrors groups access config error net"),
-    ("web", "service access budget config error metrics net"),
+    ("web", "service access budget config error findings metrics net"),
     // The layers below them, from the top down.
     (
         "service",
-        "mirrors queues schedules schemas tiering transactions groups cluster replica access budget config error metrics net traces",
+        "mirrors queues schedules schemas tiering transactions groups cluster replica access budget config error findings metrics net traces",
     ),
     ("mirrors", "cluster replica budget error metrics"),
     ("queues", "relay coordinator cluster replica time budget error metrics"),
@@ -30,15 +30,16 @@ const DIRECTORIES: &[(&str, &str)] = &[
     ("tiering", "cluster replica error metrics"),
     ("relay", "cluster replica error metrics"),
     ("coordinator", "cluster replica error"),
-    ("cluster", "replica access budget error metrics time"),
-    ("replica", "budget error metrics time"),
+    ("cluster", "replica access budget error findings metrics time"),
+    ("replica", "budget error findings metrics time"),
     // Shared by several layers.
-    ("access", "error"),
+    ("access", "error findings"),
     ("budget", "error metrics"),
     ("config", "cluster groups transactions error metrics net"),
     ("error", ""),
-    ("metrics", ""),
-    ("net", "access cluster config error metrics"),
+    ("findings", ""),
+    ("metrics", "findings"),
+    ("net", "access cluster config error findings metrics"),
     ("time", "metrics"),
     ("traces", "net"),
 ];

@@ -32,7 +32,7 @@ const PROTO_CRATE: &str = "src/generated";
 const NON_EXHAUSTIVE_PACKAGE: &str = ".highwater.pubsub.v1";
 
 /// The messages of `highwater.v1` that may gain fields. Those released up to version 0.4.0 cannot.
-const NON_EXHAUSTIVE: [&str; 60] = [
+const NON_EXHAUSTIVE: [&str; 69] = [
     "CancelMovesRequest",
     "CancelMovesResponse",
     "CheckMemberAclsRequest",
@@ -41,15 +41,20 @@ const NON_EXHAUSTIVE: [&str; 60] = [
     "CheckRackRequest",
     "CheckVisibilityRequest",
     "CheckVisibilityResponse",
+    "DeleteSetAsideRequest",
+    "DeleteSetAsideResponse",
     "DrainNodeRequest",
     "DrainNodeResponse",
     "DryRunChange",
     "DryRunRequest",
     "DryRunResponse",
+    "FindingSeverity",
     "GetBalanceRequest",
     "GetBalanceResponse",
     "GetCallerGroupsRequest",
     "GetCallerGroupsResponse",
+    "HealthFinding",
+    "HealthReport",
     "KeptFilter",
     "KeptOffsets",
     "ListKeptFiltersRequest",
@@ -77,6 +82,9 @@ const NON_EXHAUSTIVE: [&str; 60] = [
     "RecoveryPlan",
     "RecoveryServiceRecoverRequest",
     "RecoveryServiceRecoverResponse",
+    "Remedy",
+    "RemedyAction",
+    "RemedyStep",
     "RemoteDamage",
     "RemoteScrubServiceCheckRequest",
     "RemoteScrubServiceCheckResponse",
@@ -86,6 +94,7 @@ const NON_EXHAUSTIVE: [&str; 60] = [
     "SetKeptFiltersRequest",
     "SetKeptFiltersResponse",
     "SideEffect",
+    "SurveyHealthRequest",
     "TakeOverRemoteRequest",
     "TakeOverRemoteResponse",
     "UnknownUploads",

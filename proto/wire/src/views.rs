@@ -6,6 +6,8 @@
 
 #[doc(hidden)]
 pub mod access;
+#[doc(hidden)]
+pub mod health;
 pub mod inspection;
 pub mod mirror;
 #[doc(hidden)]

@@ -164,6 +164,18 @@ impl<'a> Resource<'a> {
     }
 }
 
+impl crate::findings::Subject for Resource<'_> {
+    fn identify(&self) -> (&'static str, &str) {
+        match self {
+            Self::Topic(name) => ("topic", name),
+            Self::Group(name) => ("group", name),
+            Self::Queue(name) => ("queue", name),
+            Self::Transaction(name) => ("transaction", name),
+            Self::Subject(_) | Self::Cluster => ("cluster", ""),
+        }
+    }
+}
+
 impl fmt::Display for Resource<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

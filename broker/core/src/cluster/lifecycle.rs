@@ -81,6 +81,7 @@ impl Node {
         let extensions = NodeExtensions {
             confirmation: ConfirmationPolicy::default(),
             balance: BalancePolicy::default(),
+            peers: Vec::new(),
             finalize_after_ms: FINALIZE_AFTER_MS,
             internal_replication_factor: config.default_replication_factor,
             workers: None,
@@ -138,6 +139,7 @@ impl Node {
             calls: Arc::clone(&deps.calls),
             promises: promises.map_err(failed)?,
             seeds: config.seeds.clone(),
+            peers: extensions.peers.into_iter().filter(|it| !config.seeds.contains(it)).collect(),
             own,
             auth_is_on: config.auth_is_on,
             resolved: Mutex::default(),
@@ -172,6 +174,7 @@ impl Node {
             statuses: Default::default(),
             balance_policy: extensions.balance,
             surveys: Default::default(),
+            moves: Default::default(),
             balance_report: Default::default(),
             leadership,
             announcements: Announcements::default(),
@@ -269,6 +272,7 @@ impl Node {
         if !self.set_member(&founding.cluster_id, own.node_id)? {
             return Ok(());
         }
+        self.inner.statuses.has_founded.store(true, Ordering::Relaxed);
         tracing::info!(cluster = founding.cluster_id, node = self.id(), "bootstrapped the cluster");
         self.engine().set_feature_level(founding.feature_level.max(1));
         self.open_metadata().map_err(|error| self.metadata_open_error(error))
@@ -479,6 +483,10 @@ impl Node {
                     let peers = self.search(0).await;
                     if let Some(outcome) = self.fetch_leader_rejection(&command).await {
                         return self.fail_rejected(&outcome);
+                    }
+                    // If this node had been replaced, the command has made it a member again.
+                    if let Err(why) = self.adopt_assigned_metadata_replica().await {
+                        tracing::warn!(%why, "cannot switch to a new metadata replica yet; retrying");
                     }
                     if runs.is_current(boot_counter)
                         && matches!(error, BrokerError::InvalidArgument { .. })

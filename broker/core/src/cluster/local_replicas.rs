@@ -81,6 +81,12 @@ impl LocalReplicas {
         self.out_of_service.lock().contains_key(&group)
     }
 
+    /// Returns why a replica cannot serve, if it cannot.
+    pub(super) fn failure(&self, group: GroupId) -> Option<String> {
+        let marked = self.out_of_service.lock().get(&group).map(|it| it.quarantine.why.clone());
+        marked.or_else(|| Some(self.engine.get(group)?.quarantined()?.why))
+    }
+
     /// Returns all replicas that are out of service.
     pub(super) fn out_of_service(&self) -> LiteMap<GroupId, OutOfService> {
         self.out_of_service.lock().clone()

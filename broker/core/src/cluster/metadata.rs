@@ -52,7 +52,7 @@ use crate::replica::StateMachine;
 use crate::shared_map::SharedMap;
 
 pub(crate) use checks::CHECKED_COMMANDS_LEVEL;
-pub(crate) use nodes::{MetadataTarget, STALE_DIRECTORY_REASON, too_old_message};
+pub(crate) use nodes::{MetadataTarget, REPLACED_LEVEL, STALE_DIRECTORY_REASON, too_old_message};
 pub use nodes::{removed_message, was_removed};
 pub(crate) use recovery::RECOVERY_LEVEL;
 pub(crate) use rejected_topics::REJECTED_TOPICS_LEVEL;
@@ -66,6 +66,8 @@ pub(crate) struct Metadata {
     pub(crate) cluster_id: String,
     pub(crate) feature_level: u32,
     pub(crate) nodes: LiteMap<NodeId, NodeImage>,
+    /// Dead nodes that nothing depends on. They are not members, but may return.
+    pub(crate) replaced_nodes: LiteMap<NodeId, NodeImage>,
     /// Nodes that have left.
     pub(crate) removed_nodes: BTreeSet<NodeId>,
     /// Last addresses of removed nodes, where known.
@@ -165,6 +167,7 @@ impl Metadata {
             Some(Command::AdmitNode(admit)) => self.admit_node(admit.node_id),
             Some(Command::DrainNode(drain)) => self.drain_node(drain.node_id),
             Some(Command::RetireNode(retire)) => self.retire_node(retire.node_id),
+            Some(Command::MarkReplaced(node)) => self.mark_replaced(*node),
             Some(Command::AddPartitions(add)) => self.add_partitions(add, limits),
             Some(Command::RaiseFeatureLevel(raise)) => self.raise_feature_level(raise),
             Some(Command::ReplaceMetadataReplica(lost)) => self.replace_metadata_replica(lost),
@@ -534,6 +537,7 @@ impl Metadata {
             next_producer_id: self.next_producer_id,
             id_floor: self.id_floor,
             node_id_floor: self.node_id_floor,
+            replaced_nodes: self.replaced_nodes.values().cloned().collect(),
             removed_node_ids: self.removed_nodes.iter().copied().collect(),
             applied_index: self.applied_index,
             queues: self.queues.to_image(),
@@ -567,6 +571,7 @@ impl Metadata {
             cluster_id: image.cluster_id,
             feature_level: image.feature_level,
             nodes: image.nodes.into_iter().map(|node| (node.id, node)).collect(),
+            replaced_nodes: image.replaced_nodes.into_iter().map(|node| (node.id, node)).collect(),
             removed_nodes: image.removed_node_ids.into_iter().collect(),
             removed_addresses: image.removed_node_addresses,
             topics: image.topics.into_iter().map(topic).collect(),

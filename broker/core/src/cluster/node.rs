@@ -27,6 +27,7 @@ use super::peers::leadership::Leadership;
 use super::peers::status_board::StatusBoard;
 use super::placement::loads::Surveys;
 use super::placement::report::ReportCache;
+use super::placement::stalls::MoveWatches;
 use super::placement::throttle::Shaper;
 use super::readiness::Readiness;
 use super::recovery::fences::Fences;
@@ -55,6 +56,7 @@ pub(super) struct Inner {
     pub(super) statuses: StatusBoard,
     pub(super) balance_policy: BalancePolicy,
     pub(super) surveys: Surveys,
+    pub(super) moves: MoveWatches,
     pub(super) balance_report: ReportCache,
     pub(super) leadership: Arc<Leadership>,
     pub(super) announcements: Announcements,
@@ -239,6 +241,13 @@ impl Node {
         match leader {
             0 if is_led => check(true, "metadata", "electing a leader".into()),
             0 => check(false, "metadata", "no leader; a majority of the nodes must be up".into()),
+            leader if self.node_statuses().is_mute_to(leader) => {
+                check(
+                    false,
+                    "metadata",
+                    format!("its leader, node {leader}, receives nothing from here"),
+                );
+            }
             leader => check(true, "metadata", format!("led by node {leader}")),
         }
         let registered = self.is_caught_up();

@@ -73,6 +73,8 @@ pub struct NodeConfig {
 pub struct BalancePolicy {
     /// How long a node is down before its replicas are rebuilt elsewhere (`cluster.replace_after_ms`).
     pub replace_after: Duration,
+    /// How long a node must have run before it gets replicas or leaderships, unless it has crashed.
+    pub probation: Duration,
     /// Interval between plans (`cluster.balance_check_ms`).
     pub check_interval: Duration,
     /// What each node sends, and receives, for new replicas at most; 0 is no limit
@@ -83,6 +85,7 @@ pub struct BalancePolicy {
 impl BalancePolicy {
     /// Longer than a reboot, or than moving a pod with its volume.
     pub const REPLACE_AFTER_MS: u64 = 15 * 60_000;
+    pub const PROBATION: Duration = Duration::from_secs(10);
     pub const CHECK_MS: u64 = 60_000;
     /// About half of a gigabit link, and of what a general-purpose cloud disk writes.
     pub const MOVE_BYTES_PER_S: u64 = 64 << 20;
@@ -92,6 +95,7 @@ impl Default for BalancePolicy {
     fn default() -> Self {
         Self {
             replace_after: Duration::from_millis(Self::REPLACE_AFTER_MS),
+            probation: Self::PROBATION,
             check_interval: Duration::from_millis(Self::CHECK_MS),
             move_bytes_per_s: Self::MOVE_BYTES_PER_S,
         }
@@ -103,6 +107,8 @@ impl Default for BalancePolicy {
 pub struct NodeExtensions {
     pub confirmation: ConfirmationPolicy,
     pub balance: BalancePolicy,
+    /// The internal addresses, besides the seeds, at which the node looks for its cluster.
+    pub peers: Vec<String>,
     /// The length of the rollback window after an upgrade.
     pub finalize_after_ms: u64,
     /// The number of replicas that internal topics grow to.

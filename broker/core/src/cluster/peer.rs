@@ -7,6 +7,9 @@ use highwater_wire::{internal, v1};
 use super::NodeId;
 use crate::error::BrokerError;
 
+/// Who a node is, and what it knows of its cluster's members, fences and deletions.
+pub(crate) type PeerState = internal::GetFoundingStateResponse;
+
 /// A call to another node that failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {

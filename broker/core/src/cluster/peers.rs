@@ -6,6 +6,7 @@ pub(super) mod in_sync;
 pub(super) mod leadership;
 pub(super) mod search;
 mod silent_links;
+pub(super) mod stability;
 pub(super) mod status_board;
 pub(super) mod status_reports;
 pub(super) mod statuses;

@@ -4,27 +4,31 @@
 
 pub(super) mod balance;
 pub(super) mod caution;
+mod changes;
 pub(super) mod desired_replicas;
 pub(super) mod leadership;
 pub(super) mod loads;
 pub(super) mod moves;
+mod obstacles;
+mod racks;
 pub(super) mod reassignment;
 pub(super) mod replication;
 pub(super) mod report;
+pub(super) mod stalls;
 pub(super) mod survey;
 pub(super) mod throttle;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_wire::internal::PartitionPlacement;
 
-use self::caution::boot_time;
 use self::loads::Loads;
 use super::metadata::Metadata;
 use super::node::Node;
 use super::options::BalancePolicy;
-use super::planner::{Layout, NodeFacts, Partition};
-use super::{NodeId, PartitionView};
+use super::planner::{Layout, Load, NodeFacts, Partition};
+use super::{GroupId, NodeId, PartitionView};
 
 /// What one node knows about the cluster at one moment.
 #[derive(Clone, Debug)]
@@ -33,6 +37,8 @@ pub(crate) struct ClusterState {
     /// All members, sorted by ID.
     pub(crate) nodes: Vec<NodeFacts>,
     pub(crate) loads: Arc<Loads>,
+    /// The moves that have stalled, each with its last error or an empty text.
+    pub(crate) stalled_moves: BTreeMap<GroupId, String>,
     pub(crate) now_ms: i64,
     /// Whether a node supports a higher feature level than the cluster has.
     pub(crate) is_upgrading: bool,
@@ -40,10 +46,10 @@ pub(crate) struct ClusterState {
     pub(crate) internal_replication_factor: u32,
 }
 
-/// Returns the nodes that a partition's move adds.
+/// Returns the nodes on which a partition's move creates a replica, even in place of an old one.
 pub(crate) fn arriving(partition: &PartitionView) -> impl Iterator<Item = NodeId> {
-    let target = partition.target.iter().map(|(_, node)| *node);
-    target.filter(|node| !partition.replicas.iter().any(|(_, on)| on == node))
+    let new = partition.target.iter().filter(|replica| !partition.replicas.contains(replica));
+    new.map(|(_, node)| *node)
 }
 
 impl ClusterState {
@@ -74,6 +80,16 @@ impl ClusterState {
         self.metadata.topics.moving().filter_map(|group| self.metadata.topics.partition(group))
     }
 
+    pub(crate) fn is_tiered(&self, group: GroupId) -> bool {
+        let located = self.metadata.topics.locate(group);
+        located.is_some_and(|(topic, ..)| self.metadata.tiering.was_tiered(&topic.name))
+    }
+
+    /// Returns what one replica of a partition needs.
+    pub(crate) fn load_of(&self, group: GroupId) -> Load {
+        Load { bytes: self.loads.bytes(group), is_tiered: self.is_tiered(group) }
+    }
+
     /// Returns a layout without topics, as it will be once the moves in progress have finished.
     pub(crate) fn layout(&self) -> Layout {
         let mut layout = Layout::new(&self.nodes, |node| {
@@ -101,7 +117,7 @@ impl ClusterState {
         let mut layout = self.layout();
         layout.add_topic(false);
         for view in partitions {
-            let partition = Partition::new(view.group, self.loads.bytes(view.group));
+            let partition = Partition::new(view.group, self.load_of(view.group));
             layout.add_partition(partition, view.target_nodes());
         }
         layout
@@ -131,14 +147,12 @@ impl Node {
     pub(crate) fn cluster_state(&self) -> ClusterState {
         let (metadata, now_ms) = (self.metadata(), self.inner.deps.clock.wall_ms());
         let mut levels = metadata.nodes.keys().map(|node| self.inner.peers.level(*node));
-        let mut nodes = self.node_statuses().facts(&metadata, now_ms);
-        let boot_time = boot_time(&self.inner.balance_policy);
-        for node in nodes.iter_mut().filter(|node| node.is_up()) {
-            node.has_just_returned =
-                self.time_since_overdue(node.id).is_some_and(|it| it < boot_time);
-        }
+        let (statuses, policy) = (self.node_statuses(), &self.inner.balance_policy);
+        let now = (self.inner.deps.clock.monotonic(), now_ms);
+        let nodes = self.inner.statuses.stability.lock().facts(&metadata, &statuses, policy, now);
         ClusterState {
             nodes,
+            stalled_moves: statuses.stalled_moves(&metadata),
             loads: self.inner.surveys.last(),
             now_ms,
             is_upgrading: self.inner.deps.feature_level > metadata.feature_level

@@ -8,24 +8,28 @@
 //! 3. free space, each topic's spread, disk use, and the number of replicas (`even`);
 //! 4. leaders (`leaders`).
 //!
-//! `placement` fills the layout from the metadata, and the membership controller starts the moves.
+//! `fitness` says which nodes qualify. `placement` fills the layout from the metadata, and the
+//! membership controller starts the moves.
 
 mod choice;
 mod even;
+mod fitness;
 mod layout;
 mod leaders;
 #[cfg(test)]
 pub(super) mod tests;
 mod voters;
 
-pub(crate) use layout::{Disk, Layout, NodeFacts, Partition, Room};
+pub(crate) use fitness::{Disk, NodeFacts, Purpose, Unfit};
+pub(crate) use layout::{Layout, Load, Partition};
 pub(crate) use voters::{Candidate, VOTERS_MAX, choose_voters};
 
 impl Layout {
-    /// Pursues every goal after the replication factor. Receiving nodes must have `room`.
-    pub(crate) fn balance(&mut self, room: Room) {
-        self.separate_racks(room);
-        self.even_out(room);
+    /// Pursues every goal after the replication factor.
+    pub(crate) fn balance(&mut self, purpose: Purpose) {
+        self.purpose = purpose;
+        self.separate_racks(purpose);
+        self.even_out(purpose);
         self.balance_leaders();
     }
 }

@@ -108,6 +108,7 @@ impl Node {
         let mut to_delete = self.removed_local_replicas(&metadata, &topics, last);
         if has_deletions {
             to_delete.extend(self.local_groups_of_deleted_topics(&metadata, last));
+            last.has_pending_deletions |= !self.delete_copies_of_deleted_topics().await;
         }
         for group in to_delete {
             tracing::info!(group, "deleting the data of a deleted topic or a removed replica");
@@ -318,6 +319,7 @@ impl Node {
         open_files::check(replicas);
         self.reserve_files_for(replicas);
         for (group, error) in self.engine().create_partitions(missing) {
+            self.record_creation_failure(&error);
             self.inner.replicas.mark_failed(group, &error);
         }
     }
@@ -368,6 +370,22 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    /// Deletes what was set aside of deleted topics. Returns false if that must be retried.
+    async fn delete_copies_of_deleted_topics(&self) -> bool {
+        // Earlier metadata may have a tombstone that a recovery has withdrawn.
+        if !self.is_caught_up() {
+            return true;
+        }
+        let (engine, metadata) = (self.engine().clone(), self.metadata());
+        let delete = move || {
+            engine.delete_set_aside_topics(|id| metadata.deleted_topic_ids.contains_key(id))
+        };
+        let deleted = self.run_blocking(delete).await;
+        deleted
+            .inspect_err(|error| tracing::warn!(%error, "cannot remove data; will retry"))
+            .is_ok()
     }
 
     /// Returns the groups that have local data and whose topics were deleted.

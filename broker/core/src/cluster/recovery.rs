@@ -32,7 +32,6 @@ use self::copies::FoundCopies;
 use self::salvage::SalvagePlan;
 use self::uploads::plan::{RecoveryPlan, SurvivingCopy};
 use self::uploads::{Uploads, describe_plan};
-use super::membership::majority::format_list;
 use super::metadata::Metadata;
 use super::node::Node;
 use super::out_of_service::OutOfService;
@@ -42,6 +41,7 @@ use super::settings::partition_settings::partition_settings;
 use super::view::PartitionView;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
+use crate::findings::format_list;
 use crate::replica::{Continuation, Quarantine, ReplicaCopy, ReplicaError};
 
 /// The group to recover, and the nodes assigned to it.

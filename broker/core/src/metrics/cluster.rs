@@ -80,8 +80,8 @@ impl ClusterFigures {
             ),
             (
                 "moves_waiting",
-                "Moves that cannot continue, because of a node that is down, or a disk that is \
-                 full or has stalled",
+                "Moves that cannot continue, because a node is down or cannot store them, or that \
+                 have stalled",
                 self.moves_waiting,
             ),
         ] {

@@ -117,6 +117,7 @@ use super::state::aborted_index::AbortedIndex;
 use super::state::digests::DIGESTS_LEVEL;
 use super::state::remote_pointer::SharedPointer;
 use crate::error::BrokerError;
+use crate::findings::{Finding, Kind};
 
 /// Maximum proposed but uncommitted bytes per group. It exceeds what producers can have in flight
 /// on a node, so no batch is rejected while the group can commit.
@@ -169,9 +170,26 @@ pub struct Effects {
     pub quiesces: Vec<Quiesce>,
     /// Responses to clients, by request token.
     pub responses: Vec<(u64, Result<CoreResponse, BrokerError>)>,
+    /// The latest failure of a step that will be retried.
+    pub(crate) failure: Option<Box<Finding>>,
     /// Bytes appended, for metrics.
     pub(crate) appended_bytes: u64,
     pub appended_entries: u64,
+}
+
+impl Effects {
+    /// Logs a failure, and passes it on for the node's findings.
+    #[cold]
+    pub(crate) fn fail(
+        &mut self,
+        kind: Kind,
+        group: u64,
+        what: &str,
+        error: &impl std::fmt::Display,
+    ) {
+        tracing::warn!(group, %error, "{what}");
+        self.failure = Some(Box::new(kind.of_cluster(format!("{what}: {error}"))));
+    }
 }
 
 /// A Raft message to another replica of the group.

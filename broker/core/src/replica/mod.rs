@@ -67,6 +67,7 @@ pub use engine::{
 pub use envelope::EntryKind;
 pub use epochs::EpochEnd;
 pub(crate) use files::directories::{intact_state, unless_corrupt};
+pub(crate) use files::set_aside::SetAsideSizes;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};

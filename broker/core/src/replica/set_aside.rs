@@ -14,8 +14,7 @@ use highwater_wire::internal::ReplicaState;
 use super::engine::Engine;
 use super::envelope::EntryKind;
 use super::files::checkpoint::ReplicaFiles;
-use super::files::directories::{SET_ASIDE, unless_corrupt};
-use super::files::staging::io;
+use super::files::directories::unless_corrupt;
 use super::state::marker::Outcome;
 use super::state::marker_entry::MarkerEntry;
 
@@ -40,11 +39,7 @@ impl Engine {
         &self,
         is_retired: impl Fn(u64) -> bool,
     ) -> Result<Vec<RetiredCopy>, StorageError> {
-        let parent = self.inner.config.dir.join(SET_ASIDE);
-        let names = self.disk().list(&parent).map_err(io("list", &parent))?;
-        let set_aside = names.iter().filter_map(|name| {
-            Some((name.split_once('-')?.0.parse().ok()?, format!("{SET_ASIDE}/{name}")))
-        });
+        let set_aside = self.set_aside_directories()?.into_iter();
         let in_place = self.groups_on_disk()?.into_iter().filter(|group| is_retired(*group));
         let in_place = in_place.map(|group| (group, format!("groups/{group}")));
         let mut copies = Vec::new();

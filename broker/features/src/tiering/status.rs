@@ -101,6 +101,12 @@ impl Tiering {
         status
     }
 
+    /// Whether this node cannot use the cluster's store for a reason of its own, unlike an outage.
+    pub fn lacks_store(&self) -> bool {
+        self.configuration_error().is_some()
+            || self.shared.as_ref().is_some_and(|shared| shared.node_problem().is_some())
+    }
+
     fn configuration_error(&self) -> Option<String> {
         match &self.shared {
             Some(shared) => shared.check_url().err().map(|error| error.to_string()),

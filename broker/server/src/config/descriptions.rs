@@ -29,6 +29,12 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("node.data_dir", "The directory for all of the node's data."),
     (
+        "node.peers",
+        "Internal addresses of further nodes. A node with an empty data directory joins the \
+         cluster that any of them belongs to, and founds none until all have responded. Set it if \
+         the cluster has outgrown its seeds.",
+    ),
+    (
         "node.seeds",
         "Internal addresses of the initial nodes, in the same order on every node. Without seeds, \
          the node forms a single-node cluster. A node with an empty data directory joins the \
@@ -223,7 +229,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     (
         "cluster.replace_after_ms",
         "How long a node is down before its replicas are rebuilt on other nodes, while balancing \
-         is on; at least 1000. The node stays a member, and gets replicas again if it returns.",
+         is on; at least 1000. The node then stops being a member, until it returns.",
     ),
     (
         "cluster.balance_check_ms",

@@ -167,14 +167,19 @@ pub(super) const KEYS: &[Key] = &[
         get: |config| config.node.data_dir.display().to_string(),
     },
     Key {
+        name: "node.peers",
+        values: "HOST:PORT,... or a list",
+        set: |config, text| {
+            config.node_peers = parse_addresses(text);
+            Ok(())
+        },
+        get: |config| config.node_peers.join(","),
+    },
+    Key {
         name: "node.seeds",
         values: "HOST:PORT,... or a list",
         set: |config, text| {
-            config.node.seeds = text
-                .split(',')
-                .map(|seed| typed::value(seed).to_owned())
-                .filter(|seed| !seed.is_empty())
-                .collect();
+            config.node.seeds = parse_addresses(text);
             Ok(())
         },
         get: |config| config.node.seeds.join(","),
@@ -593,6 +598,7 @@ pub(super) fn defaults() -> Config {
         traces: TracesSection::default(),
         log: LogSection { format: LogFormat::Auto, level: "info".to_owned() },
         node_workers: None,
+        node_peers: Vec::new(),
         node_shutdown_delay_ms: 0,
         cluster_finalize_after_ms: FINALIZE_AFTER_MS,
         cluster_replace_after_ms: BalancePolicy::REPLACE_AFTER_MS,
@@ -754,6 +760,11 @@ fn parse_listen(text: &str) -> Option<String> {
 /// Formats an optional bind address; the inverse of [`parse_listen`].
 fn show_listen(value: &Option<String>) -> String {
     value.clone().unwrap_or_else(|| "off".to_owned())
+}
+
+fn parse_addresses(text: &str) -> Vec<String> {
+    let addresses = text.split(',').map(|address| typed::value(address).to_owned());
+    addresses.filter(|address| !address.is_empty()).collect()
 }
 
 fn parse_auto(text: &str) -> Option<String> {

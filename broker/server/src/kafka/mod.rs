@@ -128,6 +128,7 @@ pub(crate) async fn serve(
     });
     let shutdown = closing.clone();
     let serve = |(info, socket)| {
+        kafka.service.cluster().record_listener_use(&kafka.listener);
         // The task wakes itself when it completes its own appends.
         RepollOnce::new(Connection::new(Arc::clone(&kafka), info, socket).run(shutdown.clone()))
     };

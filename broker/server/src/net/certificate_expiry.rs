@@ -2,15 +2,32 @@
 
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Reader, SliceReader, Tag, Tagged};
+use tokio_rustls::rustls::pki_types::UnixTime;
 
 /// Returns a certificate's `notAfter` (RFC 5280, 4.1) in Unix seconds, or `None` if it is
 /// malformed.
 pub(super) fn not_after(certificate: &[u8]) -> Option<i64> {
+    validity_bound(certificate, 1)
+}
+
+/// Says why a certificate is not valid at `now`, if it is not. The result completes a sentence that
+/// starts with its path.
+pub(super) fn outside_validity(certificate: &[u8], now: UnixTime) -> Option<&'static str> {
+    let now = now.as_secs().cast_signed();
+    if now < validity_bound(certificate, 0)? {
+        Some("is not valid yet, so it is rejected: check this machine's clock")
+    } else {
+        (now > not_after(certificate)?).then_some("has expired, so it is rejected: issue a new one")
+    }
+}
+
+/// Returns the start (0) or the end (1) of a certificate's validity.
+fn validity_bound(certificate: &[u8], position: usize) -> Option<i64> {
     let certificate = elements(certificate).next()?;
     let signed = elements(certificate.value()).next()?;
     // The sequences before the validity are the signature algorithm and the issuer.
     let validity = elements(signed.value()).filter(|it| it.tag() == Tag::Sequence).nth(2)?;
-    let time = elements(validity.value()).nth(1)?;
+    let time = elements(validity.value()).nth(position)?;
     let since_epoch = match time.tag() {
         Tag::UtcTime => time.decode_as::<UtcTime>().ok()?.to_unix_duration(),
         _ => time.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),

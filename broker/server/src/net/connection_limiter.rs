@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::env::Clock;
+use crate::findings::{Kind, Step, THIS_NODE};
 use crate::log_throttle::LogThrottle;
 use crate::metrics::Metrics;
 use crate::open_files::{self, FileDemand, FileShares};
@@ -234,8 +235,15 @@ impl ConnectionLimiter {
         }
     }
 
+    /// Records why a client could not connect. It is a finding while that keeps happening.
+    pub(super) fn record_failure(&self, cause: String) {
+        let finding = Kind::ConnectionsRejected.of_cluster(cause);
+        self.metrics.findings().record_failure(finding.remedy([Step::Reconfigure(THIS_NODE)]));
+    }
+
     fn report(&self, limit: Limit) {
         self.metrics.connection_refused();
+        self.record_failure(format!("it rejects connections: {limit}"));
         self.log.log(|refused| {
             tracing::warn!(
                 refused,

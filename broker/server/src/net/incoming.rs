@@ -340,6 +340,7 @@ fn accept_loop(
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
+                    limiter.record_failure(format!("it cannot accept connections: {error}"));
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }

@@ -22,13 +22,14 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
 use webpki::EndEntityCert;
 
 use super::certificate_check::{AdvertisedHost, rejection_reasons};
-use super::certificate_expiry::not_after;
+use super::certificate_expiry::{not_after, outside_validity};
 use crate::cluster::{NodeId, StartError};
 use crate::config::{
     Config, DEFAULT_LISTENER, InternalTlsMode, InternalTlsSection, MirrorSource, TlsSection,
 };
 use crate::env::Tasks;
 use crate::error::read_advice;
+use crate::findings::{FindingBoard, Kind, Step, THIS_NODE};
 use crate::metrics::Metrics;
 
 /// The ALPN protocol ID of HTTP/2, which gRPC uses.
@@ -218,6 +219,19 @@ impl Files {
         not_after(chain.first()?)
     }
 
+    /// Returns why every client rejects the certificate at this time, if it does.
+    fn outside_validity(&self, contents: &Contents) -> Option<TlsFileError> {
+        let chain = self.certificate.certificates(&contents.certificate).ok()?;
+        let why = outside_validity(chain.first()?, UnixTime::now())?;
+        Some(self.certificate.unusable(why))
+    }
+
+    /// Fails if a certificate that is not valid now would replace one that is.
+    fn check_not_worse(&self, new: &Contents, old: &Contents) -> Result<(), TlsFileError> {
+        let invalid = self.outside_validity(new).filter(|_| self.outside_validity(old).is_none());
+        invalid.map_or(Ok(()), Err)
+    }
+
     /// Builds the server configuration. With a CA file, peers must present a certificate from that
     /// CA.
     fn server(&self, contents: &Contents) -> Result<ServerConfig, TlsFileError> {
@@ -290,6 +304,10 @@ impl<T: Clone> Reloadable<T> {
         self.files.expires_at(&self.last.lock().contents)
     }
 
+    fn outside_validity(&self) -> Option<TlsFileError> {
+        self.files.outside_validity(&self.last.lock().contents)
+    }
+
     /// Reloads the files if they have changed. Rejected files are retried every time, because a
     /// certificate may become valid later.
     fn reload(&self, validate: impl FnOnce(&T) -> Result<(), TlsFileError>) -> Reload {
@@ -304,6 +322,7 @@ impl<T: Clone> Reloadable<T> {
         let built = contents.and_then(|contents| {
             let built = (self.build_value)(&self.files, &contents)?;
             validate(&built)?;
+            self.files.check_not_worse(&contents, &last.contents)?;
             Ok((built, contents))
         });
         match built {
@@ -394,6 +413,35 @@ impl Certificates {
                 }
             }
         }
+    }
+
+    /// Reports the certificates in use that clients or nodes reject.
+    pub(crate) fn post_findings(&self, board: &FindingBoard) {
+        let clients = self.clients.as_ref().and_then(|tls| tls.server.outside_validity());
+        let nodes = self.nodes.as_ref().and_then(|tls| tls.configs.outside_validity());
+        // The other reasons depend on the client, such as the name by which it connects.
+        let valid = self.clients.iter().filter(|_| clients.is_none());
+        let warnings = valid.flat_map(|tls| tls.rejection_reasons());
+        let describe = |kind: Kind, why: String| {
+            kind.of_cluster(format!("its certificate: {why}"))
+                .remedy([Step::Reconfigure(THIS_NODE)])
+        };
+        board.set(
+            Kind::CertificateWarning,
+            warnings.map(|why| describe(Kind::CertificateWarning, why)),
+        );
+        let invalid = clients.into_iter().chain(nodes);
+        let invalid = invalid.map(|why| describe(Kind::CertificateInvalid, why.to_string()));
+        board.set(Kind::CertificateInvalid, invalid.map(|it| it.needs_operator(true)));
+    }
+
+    /// Fails if a start with `config` would give clients a worse certificate than the one in use.
+    pub(crate) fn check_successor(&self, config: &Config) -> Result<(), String> {
+        let is_valid =
+            self.clients.as_ref().is_none_or(|tls| tls.server.outside_validity().is_none());
+        let next = ClientTls::load(config).map_err(|error| error.to_string())?;
+        let invalid = next.filter(|_| is_valid).and_then(|tls| tls.server.outside_validity());
+        invalid.map_or(Ok(()), |why| Err(why.to_string()))
     }
 
     /// Logs the reasons for which clients would reject the certificate.

@@ -71,5 +71,5 @@ async fn check_rack(
 ) -> Result<Response<v1::CheckHealthResponse>, Status> {
     let (caller, rack) = (caller_of(&request)?, &request.get_ref().rack);
     let checked = context.service.monitoring().health_without_rack(&caller, rack).await;
-    context.respond(checked.map(Into::into))
+    context.respond(checked.map(|it| (&it.to_report()).into()))
 }

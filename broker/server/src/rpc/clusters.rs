@@ -26,6 +26,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.RecoveryService/Recover", context, recover_with_uploads);
     calls.unary("/highwater.v1.SetAsideService/List", context, list_set_aside);
     calls.unary("/highwater.v1.SetAsideService/Read", context, read_set_aside);
+    calls.unary("/highwater.v1.SetAsideService/Delete", context, delete_set_aside);
     calls.unary("/highwater.v1.ReplicationService/SetReplicationFactor", context, set_factor);
     calls.unary("/highwater.v1.UpgradeService/FinalizeUpgrade", context, finalize_upgrade);
 }
@@ -49,8 +50,8 @@ async fn get_health(
     context: ListenerContext,
     request: Request<v1::GetHealthRequest>,
 ) -> Result<Response<v1::GetHealthResponse>, Status> {
-    context
-        .respond(context.service.monitoring().health(&caller_of(&request)?).await.map(Into::into))
+    let health = context.service.monitoring().health(&caller_of(&request)?).await;
+    context.respond(health.map(|it| (&it.to_report()).into()))
 }
 
 async fn check_health(
@@ -62,7 +63,7 @@ async fn check_health(
         0 => context.service.monitoring().health(&caller).await,
         node => context.service.monitoring().health_without(&caller, node).await,
     };
-    context.respond(checked.map(Into::into))
+    context.respond(checked.map(|it| (&it.to_report()).into()))
 }
 
 async fn get_metadata(
@@ -150,6 +151,19 @@ async fn list_set_aside(
 ) -> Result<Response<v1::ListSetAsideResponse>, Status> {
     let caller = caller_of(&request)?;
     context.respond(context.service.cluster().list_set_aside(&caller, request.into_inner()).await)
+}
+
+async fn delete_set_aside(
+    context: ListenerContext,
+    request: Request<v1::DeleteSetAsideRequest>,
+) -> Result<Response<v1::DeleteSetAsideResponse>, Status> {
+    let caller = caller_of(&request)?;
+    let deleted = context.service.cluster().delete_set_aside(&caller, request.into_inner()).await;
+    context.respond(deleted.map(|deleted| {
+        let mut response = v1::DeleteSetAsideResponse::default();
+        response.deleted = deleted;
+        response
+    }))
 }
 
 async fn read_set_aside(

@@ -1,5 +1,5 @@
-//! InspectionService and LossService of one listener. The rules and permissions are in
-//! [`crate::service`].
+//! HealthService, InspectionService and LossService of one listener. The rules and permissions are
+//! in [`crate::service`].
 
 use highwater_wire::v1;
 use tonic::{Request, Response, Status};
@@ -9,9 +9,18 @@ use super::calls::Calls;
 use super::listener_context::ListenerContext;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
+    calls.unary("/highwater.v1.HealthService/Survey", context, survey);
     calls.unary("/highwater.v1.InspectionService/GetAttention", context, get_attention);
     calls.unary("/highwater.v1.InspectionService/PreviewLoss", context, preview_loss);
     calls.unary("/highwater.v1.LossService/Preview", context, preview_consumer_loss);
+}
+
+async fn survey(
+    context: ListenerContext,
+    request: Request<v1::SurveyHealthRequest>,
+) -> Result<Response<v1::HealthReport>, Status> {
+    let (caller, is_complete) = (caller_of(&request)?, request.get_ref().includes_applications);
+    context.respond(context.service.inspection().survey_health(&caller, is_complete).await)
 }
 
 async fn get_attention(
@@ -20,7 +29,7 @@ async fn get_attention(
 ) -> Result<Response<v1::GetAttentionResponse>, Status> {
     let caller = caller_of(&request)?;
     let attention = context.service.inspection().attention(&caller).await;
-    context.respond(attention.map(|it| it.report.clone()))
+    context.respond(attention.map(|it| it.report))
 }
 
 async fn preview_loss(

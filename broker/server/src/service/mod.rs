@@ -102,12 +102,9 @@ pub(crate) use self::groups::progress::{Backlog, Lag, Progress, Rate, Total};
 pub(crate) use self::groups::reports::{ConsumptionState, GroupReport, PartitionReport};
 pub(crate) use self::groups::session::GroupSession;
 use self::inspection::InspectionService;
-pub(crate) use self::inspection::UNMATCHED_MESSAGES;
 pub(crate) use self::isolation::Isolation;
 use self::mirrors::MirrorService;
 use self::monitoring::MonitoringService;
-pub(crate) use self::monitoring::health::{Health, Severity};
-pub(crate) use self::monitoring::outages::DeadNode;
 pub(crate) use self::monitoring::statistics::{
     ClientStatistics, GroupStatistics, HISTORY_INTERVAL, History, Measure, NodeStatistics,
     SAMPLE_INTERVAL, Statistics, Subject, Throughput, TopicOrder,
@@ -165,8 +162,9 @@ pub(crate) use self::transactions::offsets::KafkaTransactionOffsets;
 use crate::budget::{Decompressor, ReadLimits};
 use crate::cluster::Node;
 pub(crate) use crate::cluster::{
-    KEPT_FILTERS_LEVEL, NodeId, NodeView, PartitionView, QueueSettings, ReassignError, ReplicaSet,
-    ReplicaStates, TopicView, cluster_config, topic_config,
+    Availability, DeadNode, Health, KEPT_FILTERS_LEVEL, NodeId, NodeView, PartitionView,
+    QueueSettings, ReassignError, ReplicaSet, ReplicaStates, TopicView, cluster_config,
+    topic_config,
 };
 use crate::config::Config;
 use crate::env::{Clock, Tasks};

@@ -77,6 +77,7 @@ const MIRROR_PATH: &str = "/v1/mirrors/{mirror}";
 const PROMOTE_PATH: &str = "/v1/mirrors/{mirror}/promote";
 const VERIFICATION_PATH: &str = "/v1/mirrors/{mirror}/verification";
 const FAILOVER_PATH: &str = "/v1/mirrors/{mirror}/failover";
+const HEALTH_PATH: &str = "/v1/health";
 const NODES_PATH: &str = "/v1/nodes";
 const SERVICES_PATH: &str = "/v1/services";
 const USERS_PATH: &str = "/v1/users";
@@ -130,6 +131,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route(VERIFICATION_PATH, get(mirrors::verify))
         .route(PROMOTE_PATH, post(mirrors::promote))
         .route(FAILOVER_PATH, post(mirrors::failover))
+        .route(HEALTH_PATH, get(inspection::health))
         .route(NODES_PATH, get(discovery::list_nodes))
         .route(SERVICES_PATH, get(discovery::list_instances))
         .route(USERS_PATH, get(users::list).merge(post(users::create)))

@@ -197,6 +197,8 @@ async fn dead_node_is_replaced_and_gets_replicas_when_it_returns() {
     nodes.stop(3).await;
     wait_for_counts(&nodes, &[4, 4, 4, 0]).await;
     assert_all_events(&nodes).await;
+    until("the end of its membership", || async { nodes.broker(0).node().view().nodes.len() == 3 })
+        .await;
     nodes.run_until_ready(3).await;
     wait_for_counts(&nodes, &[3, 3, 3, 3]).await;
     settle(&nodes).await;
@@ -419,5 +421,5 @@ async fn replaced_node_does_not_hold_up_an_upgrade() {
     nodes.stop(3).await;
     wait_for_counts(&nodes, &[4, 4, 4, 0]).await;
     upgrade_founders(&mut nodes, FEATURE_LEVEL + 1).await;
-    assert!(nodes.broker(0).node().view().nodes.contains_key(&4), "it stays a member");
+    assert!(nodes.broker(0).node().view().removed_nodes.is_empty(), "it may return");
 }

@@ -134,8 +134,7 @@ async fn rack_with_most_of_a_partition_is_a_notice_and_cannot_be_stopped() {
     clients.cluster().reassign_partition(request).await.unwrap();
     until("the notice", || async {
         let health = check(&clients, 0).await;
-        let is_notice =
-            |it: &String| it.contains("in one rack") && it.ends_with("(topics: orders)");
+        let is_notice = |it: &String| it.contains("in one rack") && it.contains("(topics: orders)");
         health.is_safe && health.notices.iter().any(is_notice)
     })
     .await;

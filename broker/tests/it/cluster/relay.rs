@@ -209,6 +209,10 @@ async fn node_without_a_link_to_the_metadata_leader_serves_clients() {
     // This takes many messages of a tunnel.
     network.round_trip(cut_off, &"relayed ".repeat(100_000)).await;
 
+    let request = v1::CheckHealthRequest { without_node_id: relay };
+    let check = network.clients(leader).cluster().check_health(request).await.unwrap().into_inner();
+    assert!(!check.is_safe, "node {relay} is the only relay");
+
     network.unblock_all();
     network.logged(cut_off, RESTORED, leader, 1).await;
     network.logged(leader, RESTORED, cut_off, 1).await;

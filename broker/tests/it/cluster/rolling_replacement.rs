@@ -24,7 +24,11 @@ const RELEASES_WITHOUT_TRANSACTIONS: [&str; 2] = ["6109f82", "6229031"];
 struct Members {
     dir: PathBuf,
     nodes: Vec<Member>,
+    /// Returns the settings of the node with an ID, as environment variables.
+    settings: Settings,
 }
+
+type Settings = fn(u64) -> Vec<(&'static str, &'static str)>;
 
 struct Member {
     id: u64,
@@ -69,8 +73,12 @@ impl Member {
 impl Members {
     /// Starts three nodes from `binary` and waits until they are ready.
     async fn start(dir: &Path, binary: &Path) -> Self {
+        Self::start_with(dir, binary, |_| Vec::new()).await
+    }
+
+    async fn start_with(dir: &Path, binary: &Path, settings: Settings) -> Self {
         let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
-        let mut members = Self { dir: dir.to_owned(), nodes: Vec::new() };
+        let mut members = Self { dir: dir.to_owned(), nodes: Vec::new(), settings };
         for (internal, id) in seeds.iter().zip(1..) {
             members.add(id, internal.clone(), &seeds, binary);
         }
@@ -83,7 +91,9 @@ impl Members {
     fn add(&mut self, id: u64, internal: String, seeds: &[String], binary: &Path) {
         let dir = self.dir.join(format!("node-{id}"));
         let flags = [format!("--seeds={}", seeds.join(","))];
-        let process = Process::prepare(dir, &internal, &flags);
+        let mut process = Process::prepare(dir, &internal, &flags);
+        let settings = (self.settings)(id).into_iter();
+        process.variables.extend(settings.map(|(name, value)| (name, value.into())));
         let mut member = Member { id, internal, kafka: free_address().parse().unwrap(), process };
         member.run(binary);
         self.nodes.push(member);
@@ -162,6 +172,51 @@ async fn every_machine_is_replaced_twice_under_load_and_no_event_is_missing() {
     let ids: Vec<u64> = members.nodes.iter().map(|node| node.id).collect();
     assert_eq!(ids, [7, 9, 10]);
     assert_stored_once(&members.client().await, &acknowledged).await;
+}
+
+const REPLACE_SOON: (&str, &str) = ("HIGHWATER__CLUSTER__REPLACE_AFTER_MS", "3000");
+
+/// Kills the oldest of three machines `count` times, and only ever starts a new one.
+async fn replace_without_commands(count: u64, settings: Settings) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut members = Members::start_with(dir.path(), Path::new(BROKER), settings).await;
+    let client = members.client().await;
+    client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();
+    let done = AtomicBool::new(false);
+    let replacing = async {
+        for id in 4..4 + count {
+            members.nodes.remove(0).process.kill();
+            members.join(id).await;
+            healthy(&client).await;
+            let conditions = client.admin().node_conditions().await.unwrap();
+            let voters = conditions.iter().filter(|it| it.is_voter).map(|it| it.node_id);
+            assert_eq!(Vec::from_iter(voters), [id - 2, id - 1, id]);
+        }
+        done.store(true, Ordering::Release);
+    };
+    let (acknowledged, ()) = tokio::join!(publish(&client, &done), replacing);
+    assert_stored_once(&members.client().await, &acknowledged).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_of_three_machines_are_replaced_without_a_command() {
+    replace_without_commands(2, |_| vec![REPLACE_SOON]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
+async fn every_machine_is_replaced_three_times_without_a_command() {
+    replace_without_commands(9, |_| vec![REPLACE_SOON]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more time"]
+async fn only_machine_of_each_rack_is_replaced_three_times_without_a_command() {
+    replace_without_commands(9, |id| {
+        let rack = ["a", "b", "c"][usize::try_from(id % 3).unwrap()];
+        vec![REPLACE_SOON, ("HIGHWATER__NODE__RACK", rack)]
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

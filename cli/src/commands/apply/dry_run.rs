@@ -172,6 +172,7 @@ fn add(run: &mut DryRun, batch: &[Step]) {
         Action::SetSchemaSettings(..)
         | Action::DeleteSubject(_)
         | Action::CancelSchedule(_)
+        | Action::SetBalancing(_)
         | Action::Unsupported => {}
     }
 }

@@ -195,7 +195,13 @@ pub(crate) async fn run(
             output::notice(&format!("without --dry-run, this {loss}"));
         } else {
             output::confirm(session.yes, &loss)?;
-            execute(admin, &mut recoveries, choice).await;
+            tokio::select! {
+                () = execute(admin, &mut recoveries, choice) => {}
+                () = loss_of_metadata(session, admin) => {
+                    let unfinished = recoveries.iter_mut().filter(|it| it.is_planned() && !it.recovered);
+                    unfinished.for_each(|it| it.error = Some("the metadata group has lost its leader".into()));
+                }
+            }
             wait_for_leaders(admin, &recoveries).await;
         }
     }
@@ -255,6 +261,17 @@ async fn wait_for(
 pub(super) async fn require_metadata(session: &Session, admin: &Admin) -> Result<(), Failure> {
     let cluster = wait_for(session, admin, METADATA_LEADER_WAIT, has_leader).await?;
     if has_leader(&cluster) { Ok(()) } else { Err(leaderless_metadata()) }
+}
+
+/// Returns once the metadata group stays without a leader, as when its replicas find a conflict.
+async fn loss_of_metadata(session: &Session, admin: &Admin) {
+    loop {
+        tokio::time::sleep(METADATA_LEADER_WAIT).await;
+        let cluster = wait_for(session, admin, METADATA_LEADER_WAIT, has_leader).await;
+        if cluster.is_ok_and(|it| !has_leader(&it)) {
+            return;
+        }
+    }
 }
 
 fn has_leader(cluster: &ClusterInfo) -> bool {

@@ -24,6 +24,8 @@ without access to Kubernetes, as in `helm template`.
 {{- $_ := set $running "tls" $tls }}
 {{- $_ = set $running "internalTls" (include "highwater.tlsStage" $env) }}
 {{- end }}
+{{- $_ := set $running "replicas" ($set.spec).replicas }}
+{{- $_ = set $running "podChecksum" (get (($set.metadata).annotations | default dict) "checksum/pod") }}
 {{- with $set.status }}
 {{- $_ := set $running "isDown" (empty .readyReplicas) }}
 {{- $_ = set $running "isRolledOut" (and (eq (int .replicas) (int .readyReplicas)) (eq (int .replicas) (int .updatedReplicas))) }}
@@ -81,33 +83,44 @@ serviceAccountName: {{ .Values.serviceAccount.name | quote }}
 
 {{/*
 The spec of a pod that waits for a healthy cluster. Takes `root`, and the nodes' `tls`: `enabled`,
-`secret` and `requireClientCertificates`.
+`secret` and `requireClientCertificates`. It first fails if a member is at one of the `dropped` addresses.
 */}}
 {{- define "highwater.healthPod" -}}
-{{- $check := .root.Values.upgradeCheck | default dict }}
-{{- $secret := and .tls.enabled ($check.tlsSecret | default .tls.secret) }}
+{{- $secret := and .tls.enabled ((.root.Values.upgradeCheck).tlsSecret | default .tls.secret) }}
+{{- $cli := dict "root" .root "tls" .tls "secret" $secret }}
 {{- include "highwater.checkPodSettings" .root }}
+{{- with .dropped }}
+initContainers:
+  - name: members
+    {{- include "highwater.checkContainer" (set $cli "command" (list "cluster" "members" (print "--none-at=" .))) | nindent 4 }}
+{{- end }}
 containers:
   - name: health
-    {{- include "highwater.containerSettings" .root | nindent 4 }}
-    command: [broker-cli]
-    args:
-      {{- include "highwater.connectionArgs" (dict "root" .root "tls" .tls "secret" $secret) | nindent 6 }}
-      - --timeout={{ $check.timeout | default "4m" }}
-      - cluster
-      - health
-      - --wait
-    {{- with $check.apiKeySecret }}
-    env:
-      - name: HIGHWATER_API_KEY
-        valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: api-key}}
-    {{- end }}
-    resources: {{ include "highwater.checkResources" .root }}
+    {{- include "highwater.checkContainer" (set $cli "command" (list "cluster" "health" "--wait")) | nindent 4 }}
 {{- with $secret }}
-    volumeMounts:
-      - {name: tls, mountPath: /etc/highwater/tls, readOnly: true}
 volumes:
   - {name: tls, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
+{{- end }}
+{{- end }}
+
+{{/* A container that runs broker-cli. Takes the arguments of "highwater.connectionArgs", and `command`. */}}
+{{- define "highwater.checkContainer" -}}
+{{- $check := .root.Values.upgradeCheck | default dict }}
+{{- include "highwater.containerSettings" .root }}
+command: [broker-cli]
+args:
+  {{- include "highwater.connectionArgs" . | nindent 2 }}
+  - --timeout={{ $check.timeout | default "4m" }}
+  {{- toYaml .command | nindent 2 }}
+{{- with $check.apiKeySecret }}
+env:
+  - name: HIGHWATER_API_KEY
+    valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: api-key}}
+{{- end }}
+resources: {{ include "highwater.checkResources" .root }}
+{{- if .secret }}
+volumeMounts:
+  - {name: tls, mountPath: /etc/highwater/tls, readOnly: true}
 {{- end }}
 {{- end }}
 

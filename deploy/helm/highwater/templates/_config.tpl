@@ -2,7 +2,7 @@
 {{- define "highwater.config" -}}
 {{- $pod := printf "$(POD_NAME).%s" (include "highwater.domain" .) -}}
 node.data_dir: /var/lib/highwater
-node.seeds: {{ include "highwater.seeds" . | quote }}
+node.seeds: {{ include "highwater.addresses" (list . 0 .Values.founders) | quote }}
 {{- with .Values.rack }}
 node.rack: {{ . | quote }}
 {{- end }}

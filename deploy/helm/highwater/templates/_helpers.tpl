@@ -21,11 +21,19 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ include "highwater.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* The seed addresses: the same list for every pod, whatever the current replica count. */}}
-{{- define "highwater.seeds" -}}
-{{- $seeds := list -}}
-{{- range until (int .Values.founders) }}{{ $seeds = append $seeds (printf "%s-%d.%s:7421" (include "highwater.name" $) . (include "highwater.domain" $)) }}{{ end -}}
-{{- join "," $seeds -}}
+{{/* The internal addresses of a range of pods. Takes a list: the root, the first pod, and the end. */}}
+{{- define "highwater.addresses" -}}
+{{- $root := first . -}}
+{{- $addresses := list -}}
+{{- range untilStep (int (index . 1)) (int (index . 2)) 1 }}
+{{- $addresses = append $addresses (printf "%s-%d.%s:7421" (include "highwater.name" $root) . (include "highwater.domain" $root)) }}
+{{- end -}}
+{{- join "," $addresses -}}
+{{- end }}
+
+{{/* Not empty unless the image's tag shows a version before 0.6.0. */}}
+{{- define "highwater.knowsPeers" -}}
+{{- if not (regexMatch "^v?0[.][0-5]([^0-9]|$)" (.Values.image.tag | default "")) }}true{{ end -}}
 {{- end }}
 
 {{/* Not empty if the console is served. `helm upgrade --reuse-values` from an older chart has no such value. */}}

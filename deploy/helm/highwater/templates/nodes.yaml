@@ -1,12 +1,12 @@
 {{- $name := include "highwater.name" . }}
-{{- $kafka := .Values.kafka.enabled }}
-{{- $web := include "highwater.webEnabled" . }}
-{{- $outside := .Values.external.enabled }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "highwater.labels" . | nindent 4 }}
+  annotations:
+    # Lets the upgrade check recognize a change that restarts no pod.
+    checksum/pod: {{ include "highwater.nodeTemplate" . | sha256sum }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
@@ -18,7 +18,21 @@ spec:
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- include "highwater.selector" . | nindent 6 }}
-  template:
+  template: {{- include "highwater.nodeTemplate" . }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources: {requests: {storage: {{ .Values.storage.size }}}}
+
+{{- define "highwater.nodeTemplate" }}
+{{- $kafka := .Values.kafka.enabled }}
+{{- $web := include "highwater.webEnabled" . }}
+{{- $outside := .Values.external.enabled }}
     metadata:
       labels: {{- mergeOverwrite (include "highwater.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
@@ -97,12 +111,4 @@ spec:
       {{- with include "highwater.volumes" . }}
       volumes: {{- trim . | nindent 8 }}
       {{- end }}
-  volumeClaimTemplates:
-    - metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
-        {{- end }}
-        resources: {requests: {storage: {{ .Values.storage.size }}}}
+{{- end }}

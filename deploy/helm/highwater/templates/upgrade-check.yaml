@@ -1,12 +1,19 @@
 {{- $running := include "highwater.running" . | fromJson }}
 {{- /* Without a ready pod there is no service to protect, and the upgrade may be the repair. */}}
-{{- if and (include "highwater.checksEnabled" .) (not $running.isDown) }}
+{{- /* More pods stop nothing, and may be the repair too. */}}
+{{- $keepsPods := eq ($running.podChecksum | default "") (include "highwater.nodeTemplate" . | sha256sum) }}
+{{- $onlyAddsPods := and $keepsPods (gt (int .Values.replicas) (int $running.replicas)) }}
+{{- if and (include "highwater.checksEnabled" .) (not $running.isDown) (not $onlyAddsPods) }}
+{{- /* `helm template` hides the number of running pods, so the job then checks the next ten. */}}
+{{- $end := $running.replicas | default (add .Values.replicas 10) }}
+{{- $dropped := and (include "highwater.knowsPeers" .) (include "highwater.addresses" (list . .Values.replicas $end)) }}
 {{- /* The job connects to the old pods, so the new values are only a guess at their TLS settings. */}}
 {{- $guess := include "highwater.clientTls" . | fromJson }}
 {{- if (.Values.upgradeCheck).tlsSecret }}{{ $_ := set $guess "enabled" true }}{{ end }}
 {{- if (.Values.upgradeCheck).plaintext }}{{ $_ := set $guess "enabled" false }}{{ end }}
 # A rolling update deletes the last pod whether or not the others are up, and disruption budgets
 # only apply to evictions. This job fails the upgrade before anything changes unless all nodes are in sync.
+# It also fails an upgrade that would drop a member's pod.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -22,5 +29,5 @@ spec:
   template:
     metadata:
       labels: {{- include "highwater.checkLabels" . | nindent 8 }}
-    spec: {{- include "highwater.healthPod" (dict "root" . "tls" ($running.tls | default $guess)) | nindent 6 }}
+    spec: {{- include "highwater.healthPod" (dict "root" . "tls" ($running.tls | default $guess) "dropped" $dropped) | nindent 6 }}
 {{- end }}

@@ -388,6 +388,31 @@ pub struct NodeStatus {
     /// Its `cluster.move_bytes_per_second`; 0 for no limit.
     #[prost(uint64, tag = "8")]
     pub move_bytes_per_s: u64,
+    /// The time since its process started. Absent for the run in which it founded the cluster, and
+    /// before feature level 9.
+    #[prost(uint64, optional, tag = "9")]
+    pub uptime_ms: ::core::option::Option<u64>,
+    /// The boot counter of its data directory.
+    #[prost(uint64, tag = "10")]
+    pub boot_counter: u64,
+    /// Whether it is shutting down.
+    #[prost(bool, tag = "11")]
+    pub is_stopping: bool,
+    /// Whether it cannot create the directory of a replica.
+    #[prost(bool, tag = "12")]
+    pub cannot_create_replicas: bool,
+    /// Whether its settings keep it from using the cluster's object store.
+    #[prost(bool, tag = "13")]
+    pub lacks_store: bool,
+    /// The Kafka listeners to which a client has connected since it started.
+    #[prost(string, repeated, tag = "14")]
+    pub used_listeners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why moves that it leads or receives make no progress, by Raft group. At most 100.
+    #[prost(btree_map = "uint64, string", tag = "15")]
+    pub stalled_moves: ::prost::alloc::collections::BTreeMap<
+        u64,
+        ::prost::alloc::string::String,
+    >,
 }
 /// A node from which nothing arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2419,7 +2444,7 @@ pub struct SalvageSurvey {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectSetAsideRequest {
     /// The request.
-    #[prost(oneof = "inspect_set_aside_request::Request", tags = "1, 2")]
+    #[prost(oneof = "inspect_set_aside_request::Request", tags = "1, 2, 3")]
     pub request: ::core::option::Option<inspect_set_aside_request::Request>,
 }
 /// Nested message and enum types in `InspectSetAsideRequest`.
@@ -2433,6 +2458,9 @@ pub mod inspect_set_aside_request {
         /// Reads one.
         #[prost(message, tag = "2")]
         Read(super::super::super::v1::ReadSetAsideRequest),
+        /// Deletes some.
+        #[prost(message, tag = "3")]
+        Delete(super::super::super::v1::DeleteSetAsideRequest),
     }
 }
 /// One node's response.
@@ -2444,6 +2472,9 @@ pub struct InspectSetAsideResponse {
     /// For `read`.
     #[prost(message, optional, tag = "2")]
     pub read: ::core::option::Option<super::super::v1::ReadSetAsideResponse>,
+    /// For `delete`.
+    #[prost(uint32, tag = "3")]
+    pub deleted: u32,
 }
 /// Restarts a Raft group from one copy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3797,7 +3828,7 @@ pub struct MetadataCommand {
     /// The command type.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 110"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -3920,6 +3951,9 @@ pub mod metadata_command {
         /// Reassigns several partitions. Feature level 8.
         #[prost(message, tag = "99")]
         ReassignPartitions(super::ReassignPartitions),
+        /// Stops counting the dead node with this id as a member, until it returns. Feature level 9.
+        #[prost(uint64, tag = "110")]
+        MarkReplaced(u64),
     }
 }
 /// Identifies a command across retries.
@@ -4395,6 +4429,9 @@ pub struct MetadataImage {
     /// Absent below feature level 8.
     #[prost(message, optional, tag = "93")]
     pub balance: ::core::option::Option<BalanceImage>,
+    /// The dead nodes that the cluster no longer depends on, sorted by id. Feature level 9.
+    #[prost(message, repeated, tag = "110")]
+    pub replaced_nodes: ::prost::alloc::vec::Vec<NodeImage>,
 }
 /// A registered service instance.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4632,6 +4669,9 @@ pub struct GetMembersRequest {
     /// Requests `loads` instead of members: of these Raft groups, or of all if there are none.
     #[prost(bool, tag = "3")]
     pub wants_loads: bool,
+    /// Whether the node must first check that it could start again.
+    #[prost(bool, tag = "4")]
+    pub wants_start_check: bool,
 }
 /// The members of Raft groups.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4658,6 +4698,9 @@ pub struct GetMembersResponse {
     /// The node's current status. Sent with `loads`, and if the request names no Raft group.
     #[prost(message, optional, tag = "7")]
     pub status: ::core::option::Option<NodeStatus>,
+    /// The node's own findings, which include its `problems`. Nodes before feature level 9 send none.
+    #[prost(message, repeated, tag = "8")]
+    pub findings: ::prost::alloc::vec::Vec<super::super::v1::HealthFinding>,
 }
 /// The members of a Raft group.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1450,6 +1450,9 @@ pub struct NodeCondition {
     /// When its maintenance ends, in milliseconds since the Unix epoch. Absent if there is none.
     #[prost(int64, optional, tag = "6")]
     pub drained_until_ms: ::core::option::Option<i64>,
+    /// Whether it is dead, and the cluster no longer counts it as a member. It may still return.
+    #[prost(bool, tag = "7")]
+    pub is_replaced: bool,
 }
 /// Requests a safety check before a rack is stopped.
 #[non_exhaustive]
@@ -5168,6 +5171,1088 @@ pub struct ReadSetAsideResponse {
     #[prost(int64, optional, tag = "2")]
     pub next_offset: ::core::option::Option<i64>,
 }
+/// Selects the copies to delete.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSetAsideRequest {
+    /// The node that has them.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Their directories, as listed; empty for all that the node has set aside.
+    #[prost(string, repeated, tag = "2")]
+    pub directories: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The copies are deleted.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSetAsideResponse {
+    /// Their number.
+    #[prost(uint32, tag = "1")]
+    pub deleted: u32,
+}
+/// A record to publish later.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NewSchedule {
+    /// Unique in the cluster: 1 to 256 bytes, without control characters. If empty, the broker
+    /// generates one, and a repeated request creates a second schedule. An existing schedule of the
+    /// same topic is replaced. Schedules whose IDs have the same text before a `~` are published in the
+    /// order of their times, and then of their creation.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The partition; if absent, it is chosen by key when the record is due.
+    #[prost(uint32, optional, tag = "4")]
+    pub partition: ::core::option::Option<u32>,
+    /// The record, of at most 3 MiB. Without a timestamp, it gets the time of its publication.
+    #[prost(message, optional, tag = "5")]
+    pub record: ::core::option::Option<Record>,
+    /// When to publish the record; required.
+    #[prost(oneof = "new_schedule::Time", tags = "2, 3")]
+    pub time: ::core::option::Option<new_schedule::Time>,
+}
+/// Nested message and enum types in `NewSchedule`.
+pub mod new_schedule {
+    /// When to publish the record; required.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Time {
+        /// Milliseconds since the Unix epoch. A time in the past means now.
+        #[prost(int64, tag = "2")]
+        AtMs(i64),
+        /// Milliseconds from now, by the broker's clock.
+        #[prost(uint64, tag = "3")]
+        DelayMs(u64),
+    }
+}
+/// A stored schedule.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Schedule {
+    /// Its ID.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The topic's name.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition, if one was requested.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
+    /// When it is due, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub at_ms: i64,
+    /// Its stage.
+    #[prost(enumeration = "ScheduleState", tag = "5")]
+    pub state: i32,
+    /// Why it failed; empty in other states.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
+    /// The record; only in a list with `include_records`.
+    #[prost(message, optional, tag = "7")]
+    pub record: ::core::option::Option<Record>,
+}
+/// Schedules records for one topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleServiceCreateRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// 1 to 10,000 schedules with distinct IDs, of at most 4 MiB together.
+    #[prost(message, repeated, tag = "2")]
+    pub schedules: ::prost::alloc::vec::Vec<NewSchedule>,
+    /// A random number that stays the same when the request is retried. A retry then changes nothing,
+    /// up to 5 minutes after the schedule was published or cancelled. 0 means none.
+    #[prost(fixed64, tag = "3")]
+    pub request_id: u64,
+}
+/// The stored schedules.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleServiceCreateResponse {
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub schedules: ::prost::alloc::vec::Vec<Schedule>,
+}
+/// Cancels one schedule.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleServiceCancelRequest {
+    /// The schedule's ID.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// If set, the schedule must belong to this topic, which saves the broker a lookup.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// A random number that stays the same when the request is retried, so that the retry succeeds
+    /// too. 0 means none.
+    #[prost(fixed64, tag = "3")]
+    pub request_id: u64,
+}
+/// The result of a cancellation.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleServiceCancelResponse {
+    /// The cancelled schedule.
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<Schedule>,
+}
+/// Requests one page of schedules, in the order of their times.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleServiceListRequest {
+    /// Only this topic's schedules; empty means all.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only IDs that begin with this text.
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Only schedules in this state.
+    #[prost(enumeration = "ScheduleState", tag = "3")]
+    pub state: i32,
+    /// The maximum size of the page: 1 to 1,000. 0 means 100.
+    #[prost(uint32, tag = "4")]
+    pub limit: u32,
+    /// The previous response's `next_page_token`; empty for the first page.
+    #[prost(string, tag = "5")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Whether to return the records, which needs the permission to consume their topics. Only
+    /// schedules whose IDs have the same text before a `~` are then in order.
+    #[prost(bool, tag = "6")]
+    pub include_records: bool,
+}
+/// One page of schedules.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleServiceListResponse {
+    /// A page may be short, or even empty, although more follow.
+    #[prost(message, repeated, tag = "1")]
+    pub schedules: ::prost::alloc::vec::Vec<Schedule>,
+    /// Requests the next page; empty after the last one.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// The stages of a schedule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ScheduleState {
+    /// In a filter: any state.
+    Unspecified = 0,
+    /// It waits for its time, and can be cancelled or replaced.
+    Scheduled = 1,
+    /// It is due within 500 ms, or waits for its partition. It can no longer be changed.
+    Publishing = 2,
+    /// Its topic was deleted or no longer accepts the record. It is listed for a day.
+    Failed = 3,
+    /// It is in its topic. Not listed.
+    Published = 4,
+    /// It was cancelled. Not listed.
+    Cancelled = 5,
+}
+impl ScheduleState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SCHEDULE_STATE_UNSPECIFIED",
+            Self::Scheduled => "SCHEDULE_STATE_SCHEDULED",
+            Self::Publishing => "SCHEDULE_STATE_PUBLISHING",
+            Self::Failed => "SCHEDULE_STATE_FAILED",
+            Self::Published => "SCHEDULE_STATE_PUBLISHED",
+            Self::Cancelled => "SCHEDULE_STATE_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SCHEDULE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SCHEDULE_STATE_SCHEDULED" => Some(Self::Scheduled),
+            "SCHEDULE_STATE_PUBLISHING" => Some(Self::Publishing),
+            "SCHEDULE_STATE_FAILED" => Some(Self::Failed),
+            "SCHEDULE_STATE_PUBLISHED" => Some(Self::Published),
+            "SCHEDULE_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// When a schedule recurs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Recurrence {
+    /// The IANA time zone of `cron`, such as `Europe/Berlin`. Empty means UTC.
+    #[prost(string, tag = "3")]
+    pub time_zone: ::prost::alloc::string::String,
+    /// An occurrence that is more than this late is skipped if the next one is due too. Whole seconds,
+    /// up to 365 days. Default: one minute.
+    #[prost(uint64, optional, tag = "4")]
+    pub catch_up_ms: ::core::option::Option<u64>,
+    /// Required.
+    #[prost(oneof = "recurrence::Rule", tags = "1, 2")]
+    pub rule: ::core::option::Option<recurrence::Rule>,
+}
+/// Nested message and enum types in `Recurrence`.
+pub mod recurrence {
+    /// Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Rule {
+        /// At each multiple of this interval since the Unix epoch: whole seconds, up to 365 days.
+        #[prost(uint64, tag = "1")]
+        EveryMs(u64),
+        /// Minute, hour, day of the month, month and day of the week, such as `0 9 * * MON-FRI`. A sixth
+        /// field in front is the second.
+        #[prost(string, tag = "2")]
+        Cron(::prost::alloc::string::String),
+    }
+}
+/// The rule and the progress of a recurring schedule.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecurrenceStatus {
+    /// The rule, with its defaults filled in.
+    #[prost(message, optional, tag = "1")]
+    pub recurrence: ::core::option::Option<Recurrence>,
+    /// The next three occurrences, in milliseconds since the Unix epoch; none if the schedule has ended.
+    #[prost(int64, repeated, tag = "2")]
+    pub next_at_ms: ::prost::alloc::vec::Vec<i64>,
+    /// The last occurrence that was published, if any.
+    #[prost(int64, optional, tag = "3")]
+    pub last_at_ms: ::core::option::Option<i64>,
+}
+/// Declares one recurring schedule.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclareScheduleRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The schedule's ID, as in NewSchedule; required.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// When to publish the record; required.
+    #[prost(message, optional, tag = "3")]
+    pub recurrence: ::core::option::Option<Recurrence>,
+    /// The partition; if absent, it is chosen by key for each occurrence.
+    #[prost(uint32, optional, tag = "4")]
+    pub partition: ::core::option::Option<u32>,
+    /// The record, of at most 256 KiB and without a timestamp. Its trace context is not stored, and
+    /// each occurrence of a CloudEvent gets its own `ce_id` and `ce_time`.
+    #[prost(message, optional, tag = "5")]
+    pub record: ::core::option::Option<Record>,
+    /// A random number that stays the same when the request is retried, so that a retry does not undo
+    /// a later change. 0 means none.
+    #[prost(fixed64, tag = "6")]
+    pub request_id: u64,
+    /// If the schedule is new or its times change, it starts with the first occurrence from this time
+    /// on, in milliseconds since the Unix epoch. Those in the past count as missed. Default: now.
+    #[prost(int64, optional, tag = "7")]
+    pub start_at_ms: ::core::option::Option<i64>,
+    /// Returns what the call would, and changes nothing. The rule is checked before the topic exists.
+    #[prost(bool, tag = "8")]
+    pub validate_only: bool,
+}
+/// The declared schedule.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclareScheduleResponse {
+    /// Its `at_ms` is the next occurrence.
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<Schedule>,
+    /// Its rule and next times.
+    #[prost(message, optional, tag = "2")]
+    pub recurring: ::core::option::Option<RecurrenceStatus>,
+    /// False if the same schedule already existed.
+    #[prost(bool, tag = "3")]
+    pub changed: bool,
+}
+/// A schema that another schema uses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaReference {
+    /// An Avro type's full name, a Protobuf import path, or the URL in a JSON Schema `$ref`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The subject that has the schema.
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version of that subject. In a request, -1 means the latest.
+    #[prost(int32, tag = "3")]
+    pub version: i32,
+}
+/// The contents of a schema. Equal definitions have the same ID in every subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaDefinition {
+    /// The language.
+    #[prost(enumeration = "SchemaType", tag = "1")]
+    pub r#type: i32,
+    /// The schema, of at most 1 MiB. Protobuf is source text or a base64 FileDescriptorProto.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    /// The schemas that it uses.
+    #[prost(message, repeated, tag = "3")]
+    pub references: ::prost::alloc::vec::Vec<SchemaReference>,
+    /// A JSON object that the registry stores and returns; empty if there is none. A registration
+    /// without one inherits that of the latest version.
+    #[prost(string, tag = "4")]
+    pub metadata: ::prost::alloc::string::String,
+}
+/// A registered schema, as one version of one subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaVersion {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// Its version in the subject, from 1.
+    #[prost(int32, tag = "2")]
+    pub version: i32,
+    /// The ID that events carry. It never identifies another schema.
+    #[prost(int32, tag = "3")]
+    pub id: i32,
+    /// The schema's UUID, in lower case with hyphens. Events can carry it in a header instead.
+    #[prost(string, tag = "4")]
+    pub guid: ::prost::alloc::string::String,
+    /// The schema. In a list without `include_text`, only its type is set.
+    #[prost(message, optional, tag = "5")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// Whether the version is soft-deleted.
+    #[prost(bool, tag = "6")]
+    pub is_deleted: bool,
+}
+/// The settings of a subject or of the whole registry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaSettings {
+    /// The compatibility level.
+    #[prost(enumeration = "CompatibilityLevel", tag = "1")]
+    pub compatibility: i32,
+    /// The mode.
+    #[prost(enumeration = "SchemaMode", tag = "2")]
+    pub mode: i32,
+    /// Whether every registration and lookup normalizes its schema.
+    #[prost(bool, optional, tag = "3")]
+    pub normalize: ::core::option::Option<bool>,
+}
+/// A summary of a subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Subject {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of its versions that the request's filter includes.
+    #[prost(uint32, tag = "2")]
+    pub versions: u32,
+    /// The highest of those versions, without its text. Absent if the subject only has settings.
+    #[prost(message, optional, tag = "3")]
+    pub latest: ::core::option::Option<SchemaVersion>,
+    /// The settings that the subject has of its own.
+    #[prost(message, optional, tag = "4")]
+    pub settings: ::core::option::Option<SchemaSettings>,
+}
+/// Registers a schema.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceRegisterRequest {
+    /// The subject, which is created if necessary: 1 to 1,024 bytes, without control characters.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// Whether to sort the elements whose order has no meaning.
+    #[prost(bool, tag = "3")]
+    pub normalize: bool,
+    /// In IMPORT mode: the ID, which is required.
+    #[prost(int32, optional, tag = "4")]
+    pub id: ::core::option::Option<i32>,
+    /// In IMPORT mode: the version; by default, the next. In other modes it must be the next, or -1
+    /// to make the schema the latest version even if an earlier one has it.
+    #[prost(int32, optional, tag = "5")]
+    pub version: ::core::option::Option<i32>,
+    /// In IMPORT mode: the GUID that the schema had in its former registry.
+    #[prost(string, tag = "6")]
+    pub guid: ::prost::alloc::string::String,
+}
+/// The result of a registration.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceRegisterResponse {
+    /// The new or existing version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+    /// Whether this request added the version.
+    #[prost(bool, tag = "2")]
+    pub is_new: bool,
+}
+/// Finds a schema in a subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceLookupRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// Whether to ignore the order of elements whose order has no meaning.
+    #[prost(bool, tag = "3")]
+    pub normalize: bool,
+    /// Whether soft-deleted versions are searched too.
+    #[prost(bool, tag = "4")]
+    pub include_deleted: bool,
+    /// Whether to return Protobuf as a base64 FileDescriptorProto.
+    #[prost(bool, tag = "5")]
+    pub serialized: bool,
+}
+/// The result of a lookup.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceLookupResponse {
+    /// The version that has the schema.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+}
+/// Checks a schema against a subject, at the subject's compatibility level.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceCheckRequest {
+    /// The subject. Without `version`, every valid schema is compatible with an unknown subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// The only version to check against; -1 means the latest. If absent, the check is that of a
+    /// registration.
+    #[prost(int32, optional, tag = "3")]
+    pub version: ::core::option::Option<i32>,
+    /// Whether to sort the elements whose order has no meaning.
+    #[prost(bool, tag = "4")]
+    pub normalize: bool,
+}
+/// The result of a check.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceCheckResponse {
+    /// Whether the schema is compatible.
+    #[prost(bool, tag = "1")]
+    pub is_compatible: bool,
+    /// One sentence for each incompatibility, with the field and the rule that it breaks.
+    #[prost(string, repeated, tag = "2")]
+    pub messages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The level that was applied.
+    #[prost(enumeration = "CompatibilityLevel", tag = "3")]
+    pub compatibility: i32,
+}
+/// Requests a schema by what an event carries.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceGetSchemaRequest {
+    /// Whether to return Protobuf as a base64 FileDescriptorProto.
+    #[prost(bool, tag = "3")]
+    pub serialized: bool,
+    /// The schema's identifier; required.
+    #[prost(oneof = "schema_service_get_schema_request::Key", tags = "1, 2")]
+    pub key: ::core::option::Option<schema_service_get_schema_request::Key>,
+}
+/// Nested message and enum types in `SchemaServiceGetSchemaRequest`.
+pub mod schema_service_get_schema_request {
+    /// The schema's identifier; required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Key {
+        /// Its ID.
+        #[prost(int32, tag = "1")]
+        Id(i32),
+        /// Its GUID.
+        #[prost(string, tag = "2")]
+        Guid(::prost::alloc::string::String),
+    }
+}
+/// A schema.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceGetSchemaResponse {
+    /// One of the versions that have the schema and that the caller may read.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+}
+/// Requests one version of a subject.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceGetVersionRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version; -1 means the latest.
+    #[prost(int32, tag = "2")]
+    pub version: i32,
+    /// Whether the version may be soft-deleted.
+    #[prost(bool, tag = "3")]
+    pub include_deleted: bool,
+    /// Whether to return Protobuf as a base64 FileDescriptorProto.
+    #[prost(bool, tag = "4")]
+    pub serialized: bool,
+}
+/// One version of a subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceGetVersionResponse {
+    /// The version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+}
+/// Requests one page of subjects.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceListSubjectsRequest {
+    /// Only names that begin with this text.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// A subject is soft-deleted if all of its versions are.
+    #[prost(enumeration = "DeletedFilter", tag = "2")]
+    pub deleted: i32,
+    /// Whether to include subjects that have settings but no version that passes the filter.
+    #[prost(bool, tag = "3")]
+    pub include_settings_only: bool,
+    /// The previous response's `next_page_token`; empty for the first page.
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// One page of subjects.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceListSubjectsResponse {
+    /// A page may be short, or even empty, although more follow.
+    #[prost(message, repeated, tag = "1")]
+    pub subjects: ::prost::alloc::vec::Vec<Subject>,
+    /// Requests the next page; empty after the last one.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// Requests one page of versions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceListVersionsRequest {
+    /// Whether soft-deleted versions are listed.
+    #[prost(enumeration = "DeletedFilter", tag = "5")]
+    pub deleted: i32,
+    /// Whether to list only each subject's highest version.
+    #[prost(bool, tag = "6")]
+    pub latest_only: bool,
+    /// Whether to return the whole definitions.
+    #[prost(bool, tag = "7")]
+    pub include_text: bool,
+    /// The previous response's `next_page_token`; empty for the first page.
+    #[prost(string, tag = "8")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Which versions to list; by default, all.
+    #[prost(oneof = "schema_service_list_versions_request::Filter", tags = "1, 2, 3, 4")]
+    pub filter: ::core::option::Option<schema_service_list_versions_request::Filter>,
+}
+/// Nested message and enum types in `SchemaServiceListVersionsRequest`.
+pub mod schema_service_list_versions_request {
+    /// Which versions to list; by default, all.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Filter {
+        /// Those of one subject. Fails with UNKNOWN_SUBJECT if it has none.
+        #[prost(string, tag = "1")]
+        Subject(::prost::alloc::string::String),
+        /// Those of the subjects that begin with this text.
+        #[prost(string, tag = "2")]
+        Prefix(::prost::alloc::string::String),
+        /// Those that have this schema ID. Fails with UNKNOWN_SCHEMA if no schema has it.
+        #[prost(int32, tag = "3")]
+        Id(i32),
+        /// Those whose schemas refer to this subject and version. Its `name` is ignored.
+        #[prost(message, tag = "4")]
+        ReferringTo(super::SchemaReference),
+    }
+}
+/// One page of versions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceListVersionsResponse {
+    /// A page may be short, or even empty, although more follow.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
+    /// Requests the next page; empty after the last one.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// Deletes versions. A soft delete hides them from lists and checks, but their IDs still resolve.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceDeleteRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version; -1 means the latest. If absent, all versions.
+    #[prost(int32, optional, tag = "2")]
+    pub version: ::core::option::Option<i32>,
+    /// Whether to remove versions that are already soft-deleted. Their events become unreadable. The
+    /// subject's settings are removed with its last version.
+    #[prost(bool, tag = "3")]
+    pub permanent: bool,
+}
+/// The result of a deletion.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceDeleteResponse {
+    /// The deleted versions.
+    #[prost(int32, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<i32>,
+}
+/// Requests settings.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceGetSettingsRequest {
+    /// The subject; empty means the whole registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+}
+/// The settings of a subject or of the whole registry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceGetSettingsResponse {
+    /// What has been set there.
+    #[prost(message, optional, tag = "1")]
+    pub own: ::core::option::Option<SchemaSettings>,
+    /// What applies there, with the registry's settings and the defaults filled in.
+    #[prost(message, optional, tag = "2")]
+    pub effective: ::core::option::Option<SchemaSettings>,
+}
+/// Changes settings. Absent fields stay as they are.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceUpdateSettingsRequest {
+    /// The subject; empty means the whole registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The new level. UNSPECIFIED removes it, and the `normalize` setting too.
+    #[prost(enumeration = "CompatibilityLevel", optional, tag = "2")]
+    pub compatibility: ::core::option::Option<i32>,
+    /// The new mode. UNSPECIFIED removes it.
+    #[prost(enumeration = "SchemaMode", optional, tag = "3")]
+    pub mode: ::core::option::Option<i32>,
+    /// Whether every registration and lookup normalizes its schema.
+    #[prost(bool, optional, tag = "4")]
+    pub normalize: ::core::option::Option<bool>,
+    /// Whether to allow IMPORT mode although there are versions.
+    #[prost(bool, tag = "5")]
+    pub force: bool,
+}
+/// The result of a change of settings.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceUpdateSettingsResponse {
+    /// What had been set before.
+    #[prost(message, optional, tag = "1")]
+    pub previous: ::core::option::Option<SchemaSettings>,
+    /// What applies now.
+    #[prost(message, optional, tag = "2")]
+    pub effective: ::core::option::Option<SchemaSettings>,
+}
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SchemaType {
+    /// In a request: Avro.
+    Unspecified = 0,
+    /// Apache Avro.
+    Avro = 1,
+    /// Protocol Buffers.
+    Protobuf = 2,
+    /// JSON Schema.
+    Json = 3,
+}
+impl SchemaType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SCHEMA_TYPE_UNSPECIFIED",
+            Self::Avro => "SCHEMA_TYPE_AVRO",
+            Self::Protobuf => "SCHEMA_TYPE_PROTOBUF",
+            Self::Json => "SCHEMA_TYPE_JSON",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SCHEMA_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SCHEMA_TYPE_AVRO" => Some(Self::Avro),
+            "SCHEMA_TYPE_PROTOBUF" => Some(Self::Protobuf),
+            "SCHEMA_TYPE_JSON" => Some(Self::Json),
+            _ => None,
+        }
+    }
+}
+/// What a new version must be compatible with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CompatibilityLevel {
+    /// Not set.
+    Unspecified = 0,
+    /// Nothing is checked.
+    None = 1,
+    /// The new schema can read data written with the latest version.
+    Backward = 2,
+    /// The new schema can read data written with every version.
+    BackwardTransitive = 3,
+    /// The latest version can read data written with the new schema.
+    Forward = 4,
+    /// Every version can read data written with the new schema.
+    ForwardTransitive = 5,
+    /// Backward and forward.
+    Full = 6,
+    /// Backward and forward, with every version.
+    FullTransitive = 7,
+}
+impl CompatibilityLevel {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "COMPATIBILITY_LEVEL_UNSPECIFIED",
+            Self::None => "COMPATIBILITY_LEVEL_NONE",
+            Self::Backward => "COMPATIBILITY_LEVEL_BACKWARD",
+            Self::BackwardTransitive => "COMPATIBILITY_LEVEL_BACKWARD_TRANSITIVE",
+            Self::Forward => "COMPATIBILITY_LEVEL_FORWARD",
+            Self::ForwardTransitive => "COMPATIBILITY_LEVEL_FORWARD_TRANSITIVE",
+            Self::Full => "COMPATIBILITY_LEVEL_FULL",
+            Self::FullTransitive => "COMPATIBILITY_LEVEL_FULL_TRANSITIVE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "COMPATIBILITY_LEVEL_UNSPECIFIED" => Some(Self::Unspecified),
+            "COMPATIBILITY_LEVEL_NONE" => Some(Self::None),
+            "COMPATIBILITY_LEVEL_BACKWARD" => Some(Self::Backward),
+            "COMPATIBILITY_LEVEL_BACKWARD_TRANSITIVE" => Some(Self::BackwardTransitive),
+            "COMPATIBILITY_LEVEL_FORWARD" => Some(Self::Forward),
+            "COMPATIBILITY_LEVEL_FORWARD_TRANSITIVE" => Some(Self::ForwardTransitive),
+            "COMPATIBILITY_LEVEL_FULL" => Some(Self::Full),
+            "COMPATIBILITY_LEVEL_FULL_TRANSITIVE" => Some(Self::FullTransitive),
+            _ => None,
+        }
+    }
+}
+/// Which changes a subject accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SchemaMode {
+    /// Not set.
+    Unspecified = 0,
+    /// Versions can be registered and deleted.
+    Readwrite = 1,
+    /// Versions and the compatibility level cannot change.
+    Readonly = 2,
+    /// Registrations state their ID and version, and compatibility is not checked.
+    Import = 3,
+}
+impl SchemaMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SCHEMA_MODE_UNSPECIFIED",
+            Self::Readwrite => "SCHEMA_MODE_READWRITE",
+            Self::Readonly => "SCHEMA_MODE_READONLY",
+            Self::Import => "SCHEMA_MODE_IMPORT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SCHEMA_MODE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SCHEMA_MODE_READWRITE" => Some(Self::Readwrite),
+            "SCHEMA_MODE_READONLY" => Some(Self::Readonly),
+            "SCHEMA_MODE_IMPORT" => Some(Self::Import),
+            _ => None,
+        }
+    }
+}
+/// Which versions a list includes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeletedFilter {
+    /// Only those that are not deleted.
+    Unspecified = 0,
+    /// Soft-deleted ones too.
+    Include = 1,
+    /// Only soft-deleted ones.
+    Only = 2,
+}
+impl DeletedFilter {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DELETED_FILTER_UNSPECIFIED",
+            Self::Include => "DELETED_FILTER_INCLUDE",
+            Self::Only => "DELETED_FILTER_ONLY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DELETED_FILTER_UNSPECIFIED" => Some(Self::Unspecified),
+            "DELETED_FILTER_INCLUDE" => Some(Self::Include),
+            "DELETED_FILTER_ONLY" => Some(Self::Only),
+            _ => None,
+        }
+    }
+}
+/// A registry's counters, and some of its permanently deleted schemas.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsedSchemaIds {
+    /// New schemas get the IDs above this one.
+    #[prost(int32, tag = "1")]
+    pub highest_id: i32,
+    /// Once no ID is left above `highest_id`, new schemas get the free IDs above this one. 0 until then.
+    #[prost(int32, tag = "2")]
+    pub overflow_id: i32,
+    /// At most 1,000 permanently deleted schemas, by ID.
+    #[prost(btree_map = "int32, message", tag = "3")]
+    pub removed: ::prost::alloc::collections::BTreeMap<i32, RemovedSchema>,
+}
+/// What remains of a permanently deleted schema.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemovedSchema {
+    /// Its GUID.
+    #[prost(string, tag = "1")]
+    pub guid: ::prost::alloc::string::String,
+    /// An opaque text by which the registry recognises the schema if it is registered again.
+    #[prost(string, tag = "2")]
+    pub fingerprint: ::prost::alloc::string::String,
+}
+/// Requests one page of the used IDs.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaIdServiceListRequest {
+    /// Only deleted schemas with a higher ID than this.
+    #[prost(int32, tag = "1")]
+    pub after: i32,
+}
+/// One page of the used IDs.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaIdServiceListResponse {
+    /// The counters, and the deleted schemas with the lowest IDs.
+    #[prost(message, optional, tag = "1")]
+    pub ids: ::core::option::Option<UsedSchemaIds>,
+    /// Whether more deleted schemas follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// Marks IDs as used.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaIdServiceReserveRequest {
+    /// The IDs.
+    #[prost(message, optional, tag = "1")]
+    pub ids: ::core::option::Option<UsedSchemaIds>,
+}
+/// The IDs are reserved.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaIdServiceReserveResponse {}
+/// The producer that may write under a name.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionProducer {
+    /// The producer ID to put into batches.
+    #[prost(int64, tag = "1")]
+    pub id: i64,
+    /// The producer epoch to put into batches.
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+}
+/// Takes over a name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceBeginRequest {
+    /// The name (Kafka's transactional ID): 1 to 512 bytes, without control characters.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// How long each transaction may stay open before the coordinator aborts it; 0 means 60 s.
+    #[prost(uint32, tag = "2")]
+    pub timeout_ms: u32,
+    /// The caller's producer, to continue after TRANSACTION_ABORTED. The request then fails with
+    /// PRODUCER_FENCED if another producer has taken over the name.
+    #[prost(message, optional, tag = "3")]
+    pub current: ::core::option::Option<TransactionProducer>,
+}
+/// The name's new producer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceBeginResponse {
+    /// The producer for the first transaction.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+}
+/// Commits a transaction. All of its batches must have been acknowledged.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionServiceCommitRequest {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The producer that wrote the transaction.
+    #[prost(message, optional, tag = "2")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+    /// The consumer offsets to commit with it. If a group rejects one, the transaction is aborted.
+    #[prost(message, repeated, tag = "3")]
+    pub offsets: ::prost::alloc::vec::Vec<TransactionOffsets>,
+}
+/// Offsets of one consumer group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionOffsets {
+    /// The group's name.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The member that read the events. It must still own each partition at the given epoch. Empty if
+    /// the group has no members; the epochs are then ignored.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    /// The offsets of the next events to read.
+    #[prost(message, repeated, tag = "3")]
+    pub offsets: ::prost::alloc::vec::Vec<OwnedOffset>,
+}
+/// The transaction is committed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceCommitResponse {
+    /// The producer for the next transaction.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+}
+/// Aborts a transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceAbortRequest {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The producer that wrote the transaction. An operator omits it to abort whichever transaction is
+    /// open; its producer then gets TRANSACTION_ABORTED.
+    #[prost(message, optional, tag = "2")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+    /// Without `producer`: aborts only the transaction that Describe reported with this start time. If
+    /// that one has ended, nothing changes and `was_open` is false.
+    #[prost(int64, optional, tag = "3")]
+    pub started_at_ms: ::core::option::Option<i64>,
+}
+/// No transaction is open.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceAbortResponse {
+    /// The producer for the next transaction; absent if the request had none.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+    /// For a request without a producer: whether it aborted a transaction.
+    #[prost(bool, tag = "2")]
+    pub was_open: bool,
+}
+/// A name and its latest transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionDescription {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The transaction's state.
+    #[prost(enumeration = "TransactionState", tag = "2")]
+    pub state: i32,
+    /// The current producer.
+    #[prost(message, optional, tag = "3")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+    /// The timeout of each transaction.
+    #[prost(uint32, tag = "4")]
+    pub timeout_ms: u32,
+    /// When the transaction began, in milliseconds since the Unix epoch; absent unless it is ongoing
+    /// or in a prepare state.
+    #[prost(int64, optional, tag = "5")]
+    pub started_at_ms: ::core::option::Option<i64>,
+    /// How long ago it began, by the coordinator's monotonic clock; absent like `started_at_ms`.
+    #[prost(uint64, optional, tag = "6")]
+    pub open_ms: ::core::option::Option<u64>,
+    /// The number of partitions in the transaction.
+    #[prost(uint32, tag = "7")]
+    pub partition_count: u32,
+    /// Those of its partitions whose topic exists and that the caller may see. Only Describe sets it.
+    #[prost(message, repeated, tag = "8")]
+    pub partitions: ::prost::alloc::vec::Vec<TransactionPartition>,
+    /// The node that coordinates the name.
+    #[prost(uint64, tag = "9")]
+    pub coordinator_node_id: u64,
+}
+/// A partition that takes part in a transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionPartition {
+    /// The topic's name; `__consumer_offsets` if the transaction commits offsets.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+}
+/// Requests one name's transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceDescribeRequest {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// One name's transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionServiceDescribeResponse {
+    /// The transaction.
+    #[prost(message, optional, tag = "1")]
+    pub transaction: ::core::option::Option<TransactionDescription>,
+}
+/// Requests a page of names. A name is listed if it passes every filter that is set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceListRequest {
+    /// Only transactions in one of these states.
+    #[prost(enumeration = "TransactionState", repeated, tag = "1")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+    /// Only transactions of one of these producer IDs.
+    #[prost(int64, repeated, tag = "2")]
+    pub producer_ids: ::prost::alloc::vec::Vec<i64>,
+    /// Only transactions that have been open for at least this long.
+    #[prost(uint64, optional, tag = "3")]
+    pub open_ms_min: ::core::option::Option<u64>,
+    /// Only names that begin with this text.
+    #[prost(string, tag = "4")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Only names after this one: the last name of the previous page.
+    #[prost(string, tag = "5")]
+    pub after: ::prost::alloc::string::String,
+    /// The size of the page, at most 1,000; 0 means 1,000.
+    #[prost(uint32, tag = "6")]
+    pub count_max: u32,
+}
+/// A page of names. The request fails with NOT_READY unless every coordinator responds.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionServiceListResponse {
+    /// The transactions, by name.
+    #[prost(message, repeated, tag = "1")]
+    pub transactions: ::prost::alloc::vec::Vec<TransactionDescription>,
+    /// Whether more names follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// The state of a name's latest transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TransactionState {
+    /// Never sent.
+    Unspecified = 0,
+    /// The producer has not started a transaction yet.
+    Empty = 1,
+    /// The transaction is open.
+    Ongoing = 2,
+    /// The transaction is committed, but not every partition has stored that yet.
+    PrepareCommit = 3,
+    /// The transaction is aborted, but not every partition has stored that yet.
+    PrepareAbort = 4,
+    /// The transaction is committed.
+    CompleteCommit = 5,
+    /// The transaction is aborted.
+    CompleteAbort = 6,
+}
+impl TransactionState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRANSACTION_STATE_UNSPECIFIED",
+            Self::Empty => "TRANSACTION_STATE_EMPTY",
+            Self::Ongoing => "TRANSACTION_STATE_ONGOING",
+            Self::PrepareCommit => "TRANSACTION_STATE_PREPARE_COMMIT",
+            Self::PrepareAbort => "TRANSACTION_STATE_PREPARE_ABORT",
+            Self::CompleteCommit => "TRANSACTION_STATE_COMPLETE_COMMIT",
+            Self::CompleteAbort => "TRANSACTION_STATE_COMPLETE_ABORT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRANSACTION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "TRANSACTION_STATE_EMPTY" => Some(Self::Empty),
+            "TRANSACTION_STATE_ONGOING" => Some(Self::Ongoing),
+            "TRANSACTION_STATE_PREPARE_COMMIT" => Some(Self::PrepareCommit),
+            "TRANSACTION_STATE_PREPARE_ABORT" => Some(Self::PrepareAbort),
+            "TRANSACTION_STATE_COMPLETE_COMMIT" => Some(Self::CompleteCommit),
+            "TRANSACTION_STATE_COMPLETE_ABORT" => Some(Self::CompleteAbort),
+            _ => None,
+        }
+    }
+}
 /// One process that provides a service. The metadata group stores it in this form.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceInstance {
@@ -6252,1065 +7337,203 @@ pub struct FindEpochResponse {
     #[prost(uint64, tag = "3")]
     pub current_leader_epoch: u64,
 }
-/// A record to publish later.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct NewSchedule {
-    /// Unique in the cluster: 1 to 256 bytes, without control characters. If empty, the broker
-    /// generates one, and a repeated request creates a second schedule. An existing schedule of the
-    /// same topic is replaced. Schedules whose IDs have the same text before a `~` are published in the
-    /// order of their times, and then of their creation.
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// The partition; if absent, it is chosen by key when the record is due.
-    #[prost(uint32, optional, tag = "4")]
-    pub partition: ::core::option::Option<u32>,
-    /// The record, of at most 3 MiB. Without a timestamp, it gets the time of its publication.
-    #[prost(message, optional, tag = "5")]
-    pub record: ::core::option::Option<Record>,
-    /// When to publish the record; required.
-    #[prost(oneof = "new_schedule::Time", tags = "2, 3")]
-    pub time: ::core::option::Option<new_schedule::Time>,
-}
-/// Nested message and enum types in `NewSchedule`.
-pub mod new_schedule {
-    /// When to publish the record; required.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Time {
-        /// Milliseconds since the Unix epoch. A time in the past means now.
-        #[prost(int64, tag = "2")]
-        AtMs(i64),
-        /// Milliseconds from now, by the broker's clock.
-        #[prost(uint64, tag = "3")]
-        DelayMs(u64),
-    }
-}
-/// A stored schedule.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Schedule {
-    /// Its ID.
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// The topic's name.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition, if one was requested.
-    #[prost(uint32, optional, tag = "3")]
-    pub partition: ::core::option::Option<u32>,
-    /// When it is due, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "4")]
-    pub at_ms: i64,
-    /// Its stage.
-    #[prost(enumeration = "ScheduleState", tag = "5")]
-    pub state: i32,
-    /// Why it failed; empty in other states.
-    #[prost(string, tag = "6")]
-    pub error: ::prost::alloc::string::String,
-    /// The record; only in a list with `include_records`.
-    #[prost(message, optional, tag = "7")]
-    pub record: ::core::option::Option<Record>,
-}
-/// Schedules records for one topic.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ScheduleServiceCreateRequest {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// 1 to 10,000 schedules with distinct IDs, of at most 4 MiB together.
-    #[prost(message, repeated, tag = "2")]
-    pub schedules: ::prost::alloc::vec::Vec<NewSchedule>,
-    /// A random number that stays the same when the request is retried. A retry then changes nothing,
-    /// up to 5 minutes after the schedule was published or cancelled. 0 means none.
-    #[prost(fixed64, tag = "3")]
-    pub request_id: u64,
-}
-/// The stored schedules.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ScheduleServiceCreateResponse {
-    /// In the order of the request.
-    #[prost(message, repeated, tag = "1")]
-    pub schedules: ::prost::alloc::vec::Vec<Schedule>,
-}
-/// Cancels one schedule.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ScheduleServiceCancelRequest {
-    /// The schedule's ID.
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// If set, the schedule must belong to this topic, which saves the broker a lookup.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// A random number that stays the same when the request is retried, so that the retry succeeds
-    /// too. 0 means none.
-    #[prost(fixed64, tag = "3")]
-    pub request_id: u64,
-}
-/// The result of a cancellation.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ScheduleServiceCancelResponse {
-    /// The cancelled schedule.
-    #[prost(message, optional, tag = "1")]
-    pub schedule: ::core::option::Option<Schedule>,
-}
-/// Requests one page of schedules, in the order of their times.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ScheduleServiceListRequest {
-    /// Only this topic's schedules; empty means all.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// Only IDs that begin with this text.
-    #[prost(string, tag = "2")]
-    pub prefix: ::prost::alloc::string::String,
-    /// Only schedules in this state.
-    #[prost(enumeration = "ScheduleState", tag = "3")]
-    pub state: i32,
-    /// The maximum size of the page: 1 to 1,000. 0 means 100.
-    #[prost(uint32, tag = "4")]
-    pub limit: u32,
-    /// The previous response's `next_page_token`; empty for the first page.
-    #[prost(string, tag = "5")]
-    pub page_token: ::prost::alloc::string::String,
-    /// Whether to return the records, which needs the permission to consume their topics. Only
-    /// schedules whose IDs have the same text before a `~` are then in order.
-    #[prost(bool, tag = "6")]
-    pub include_records: bool,
-}
-/// One page of schedules.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ScheduleServiceListResponse {
-    /// A page may be short, or even empty, although more follow.
-    #[prost(message, repeated, tag = "1")]
-    pub schedules: ::prost::alloc::vec::Vec<Schedule>,
-    /// Requests the next page; empty after the last one.
-    #[prost(string, tag = "2")]
-    pub next_page_token: ::prost::alloc::string::String,
-}
-/// The stages of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum ScheduleState {
-    /// In a filter: any state.
-    Unspecified = 0,
-    /// It waits for its time, and can be cancelled or replaced.
-    Scheduled = 1,
-    /// It is due within 500 ms, or waits for its partition. It can no longer be changed.
-    Publishing = 2,
-    /// Its topic was deleted or no longer accepts the record. It is listed for a day.
-    Failed = 3,
-    /// It is in its topic. Not listed.
-    Published = 4,
-    /// It was cancelled. Not listed.
-    Cancelled = 5,
-}
-impl ScheduleState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "SCHEDULE_STATE_UNSPECIFIED",
-            Self::Scheduled => "SCHEDULE_STATE_SCHEDULED",
-            Self::Publishing => "SCHEDULE_STATE_PUBLISHING",
-            Self::Failed => "SCHEDULE_STATE_FAILED",
-            Self::Published => "SCHEDULE_STATE_PUBLISHED",
-            Self::Cancelled => "SCHEDULE_STATE_CANCELLED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "SCHEDULE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "SCHEDULE_STATE_SCHEDULED" => Some(Self::Scheduled),
-            "SCHEDULE_STATE_PUBLISHING" => Some(Self::Publishing),
-            "SCHEDULE_STATE_FAILED" => Some(Self::Failed),
-            "SCHEDULE_STATE_PUBLISHED" => Some(Self::Published),
-            "SCHEDULE_STATE_CANCELLED" => Some(Self::Cancelled),
-            _ => None,
-        }
-    }
-}
-/// When a schedule recurs.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Recurrence {
-    /// The IANA time zone of `cron`, such as `Europe/Berlin`. Empty means UTC.
-    #[prost(string, tag = "3")]
-    pub time_zone: ::prost::alloc::string::String,
-    /// An occurrence that is more than this late is skipped if the next one is due too. Whole seconds,
-    /// up to 365 days. Default: one minute.
-    #[prost(uint64, optional, tag = "4")]
-    pub catch_up_ms: ::core::option::Option<u64>,
-    /// Required.
-    #[prost(oneof = "recurrence::Rule", tags = "1, 2")]
-    pub rule: ::core::option::Option<recurrence::Rule>,
-}
-/// Nested message and enum types in `Recurrence`.
-pub mod recurrence {
-    /// Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Rule {
-        /// At each multiple of this interval since the Unix epoch: whole seconds, up to 365 days.
-        #[prost(uint64, tag = "1")]
-        EveryMs(u64),
-        /// Minute, hour, day of the month, month and day of the week, such as `0 9 * * MON-FRI`. A sixth
-        /// field in front is the second.
-        #[prost(string, tag = "2")]
-        Cron(::prost::alloc::string::String),
-    }
-}
-/// The rule and the progress of a recurring schedule.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecurrenceStatus {
-    /// The rule, with its defaults filled in.
-    #[prost(message, optional, tag = "1")]
-    pub recurrence: ::core::option::Option<Recurrence>,
-    /// The next three occurrences, in milliseconds since the Unix epoch; none if the schedule has ended.
-    #[prost(int64, repeated, tag = "2")]
-    pub next_at_ms: ::prost::alloc::vec::Vec<i64>,
-    /// The last occurrence that was published, if any.
-    #[prost(int64, optional, tag = "3")]
-    pub last_at_ms: ::core::option::Option<i64>,
-}
-/// Declares one recurring schedule.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeclareScheduleRequest {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The schedule's ID, as in NewSchedule; required.
-    #[prost(string, tag = "2")]
-    pub id: ::prost::alloc::string::String,
-    /// When to publish the record; required.
-    #[prost(message, optional, tag = "3")]
-    pub recurrence: ::core::option::Option<Recurrence>,
-    /// The partition; if absent, it is chosen by key for each occurrence.
-    #[prost(uint32, optional, tag = "4")]
-    pub partition: ::core::option::Option<u32>,
-    /// The record, of at most 256 KiB and without a timestamp. Its trace context is not stored, and
-    /// each occurrence of a CloudEvent gets its own `ce_id` and `ce_time`.
-    #[prost(message, optional, tag = "5")]
-    pub record: ::core::option::Option<Record>,
-    /// A random number that stays the same when the request is retried, so that a retry does not undo
-    /// a later change. 0 means none.
-    #[prost(fixed64, tag = "6")]
-    pub request_id: u64,
-    /// If the schedule is new or its times change, it starts with the first occurrence from this time
-    /// on, in milliseconds since the Unix epoch. Those in the past count as missed. Default: now.
-    #[prost(int64, optional, tag = "7")]
-    pub start_at_ms: ::core::option::Option<i64>,
-    /// Returns what the call would, and changes nothing. The rule is checked before the topic exists.
-    #[prost(bool, tag = "8")]
-    pub validate_only: bool,
-}
-/// The declared schedule.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeclareScheduleResponse {
-    /// Its `at_ms` is the next occurrence.
-    #[prost(message, optional, tag = "1")]
-    pub schedule: ::core::option::Option<Schedule>,
-    /// Its rule and next times.
-    #[prost(message, optional, tag = "2")]
-    pub recurring: ::core::option::Option<RecurrenceStatus>,
-    /// False if the same schedule already existed.
-    #[prost(bool, tag = "3")]
-    pub changed: bool,
-}
-/// A schema that another schema uses.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaReference {
-    /// An Avro type's full name, a Protobuf import path, or the URL in a JSON Schema `$ref`.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The subject that has the schema.
-    #[prost(string, tag = "2")]
-    pub subject: ::prost::alloc::string::String,
-    /// The version of that subject. In a request, -1 means the latest.
-    #[prost(int32, tag = "3")]
-    pub version: i32,
-}
-/// The contents of a schema. Equal definitions have the same ID in every subject.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaDefinition {
-    /// The language.
-    #[prost(enumeration = "SchemaType", tag = "1")]
-    pub r#type: i32,
-    /// The schema, of at most 1 MiB. Protobuf is source text or a base64 FileDescriptorProto.
-    #[prost(string, tag = "2")]
-    pub text: ::prost::alloc::string::String,
-    /// The schemas that it uses.
-    #[prost(message, repeated, tag = "3")]
-    pub references: ::prost::alloc::vec::Vec<SchemaReference>,
-    /// A JSON object that the registry stores and returns; empty if there is none. A registration
-    /// without one inherits that of the latest version.
-    #[prost(string, tag = "4")]
-    pub metadata: ::prost::alloc::string::String,
-}
-/// A registered schema, as one version of one subject.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaVersion {
-    /// The subject.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// Its version in the subject, from 1.
-    #[prost(int32, tag = "2")]
-    pub version: i32,
-    /// The ID that events carry. It never identifies another schema.
-    #[prost(int32, tag = "3")]
-    pub id: i32,
-    /// The schema's UUID, in lower case with hyphens. Events can carry it in a header instead.
-    #[prost(string, tag = "4")]
-    pub guid: ::prost::alloc::string::String,
-    /// The schema. In a list without `include_text`, only its type is set.
-    #[prost(message, optional, tag = "5")]
-    pub definition: ::core::option::Option<SchemaDefinition>,
-    /// Whether the version is soft-deleted.
-    #[prost(bool, tag = "6")]
-    pub is_deleted: bool,
-}
-/// The settings of a subject or of the whole registry.
+/// Selects what is surveyed besides the nodes and partitions.
+#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaSettings {
-    /// The compatibility level.
-    #[prost(enumeration = "CompatibilityLevel", tag = "1")]
-    pub compatibility: i32,
-    /// The mode.
-    #[prost(enumeration = "SchemaMode", tag = "2")]
-    pub mode: i32,
-    /// Whether every registration and lookup normalizes its schema.
-    #[prost(bool, optional, tag = "3")]
-    pub normalize: ::core::option::Option<bool>,
-}
-/// A summary of a subject.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Subject {
-    /// Its name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The number of its versions that the request's filter includes.
-    #[prost(uint32, tag = "2")]
-    pub versions: u32,
-    /// The highest of those versions, without its text. Absent if the subject only has settings.
-    #[prost(message, optional, tag = "3")]
-    pub latest: ::core::option::Option<SchemaVersion>,
-    /// The settings that the subject has of its own.
-    #[prost(message, optional, tag = "4")]
-    pub settings: ::core::option::Option<SchemaSettings>,
-}
-/// Registers a schema.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaServiceRegisterRequest {
-    /// The subject, which is created if necessary: 1 to 1,024 bytes, without control characters.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The schema.
-    #[prost(message, optional, tag = "2")]
-    pub definition: ::core::option::Option<SchemaDefinition>,
-    /// Whether to sort the elements whose order has no meaning.
-    #[prost(bool, tag = "3")]
-    pub normalize: bool,
-    /// In IMPORT mode: the ID, which is required.
-    #[prost(int32, optional, tag = "4")]
-    pub id: ::core::option::Option<i32>,
-    /// In IMPORT mode: the version; by default, the next. In other modes it must be the next, or -1
-    /// to make the schema the latest version even if an earlier one has it.
-    #[prost(int32, optional, tag = "5")]
-    pub version: ::core::option::Option<i32>,
-    /// In IMPORT mode: the GUID that the schema had in its former registry.
-    #[prost(string, tag = "6")]
-    pub guid: ::prost::alloc::string::String,
-}
-/// The result of a registration.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaServiceRegisterResponse {
-    /// The new or existing version.
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<SchemaVersion>,
-    /// Whether this request added the version.
-    #[prost(bool, tag = "2")]
-    pub is_new: bool,
-}
-/// Finds a schema in a subject.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaServiceLookupRequest {
-    /// The subject.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The schema.
-    #[prost(message, optional, tag = "2")]
-    pub definition: ::core::option::Option<SchemaDefinition>,
-    /// Whether to ignore the order of elements whose order has no meaning.
-    #[prost(bool, tag = "3")]
-    pub normalize: bool,
-    /// Whether soft-deleted versions are searched too.
-    #[prost(bool, tag = "4")]
-    pub include_deleted: bool,
-    /// Whether to return Protobuf as a base64 FileDescriptorProto.
-    #[prost(bool, tag = "5")]
-    pub serialized: bool,
-}
-/// The result of a lookup.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaServiceLookupResponse {
-    /// The version that has the schema.
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<SchemaVersion>,
-}
-/// Checks a schema against a subject, at the subject's compatibility level.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaServiceCheckRequest {
-    /// The subject. Without `version`, every valid schema is compatible with an unknown subject.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The schema.
-    #[prost(message, optional, tag = "2")]
-    pub definition: ::core::option::Option<SchemaDefinition>,
-    /// The only version to check against; -1 means the latest. If absent, the check is that of a
-    /// registration.
-    #[prost(int32, optional, tag = "3")]
-    pub version: ::core::option::Option<i32>,
-    /// Whether to sort the elements whose order has no meaning.
-    #[prost(bool, tag = "4")]
-    pub normalize: bool,
-}
-/// The result of a check.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceCheckResponse {
-    /// Whether the schema is compatible.
+pub struct SurveyHealthRequest {
+    /// Includes groups, queues, schedules, transactions, schemas, mirrors and tiered storage. In a
+    /// large cluster, their findings may be some seconds old.
     #[prost(bool, tag = "1")]
-    pub is_compatible: bool,
-    /// One sentence for each incompatibility, with the field and the rule that it breaks.
-    #[prost(string, repeated, tag = "2")]
-    pub messages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The level that was applied.
-    #[prost(enumeration = "CompatibilityLevel", tag = "3")]
-    pub compatibility: i32,
+    pub includes_applications: bool,
 }
-/// Requests a schema by what an event carries.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceGetSchemaRequest {
-    /// Whether to return Protobuf as a base64 FileDescriptorProto.
-    #[prost(bool, tag = "3")]
-    pub serialized: bool,
-    /// The schema's identifier; required.
-    #[prost(oneof = "schema_service_get_schema_request::Key", tags = "1, 2")]
-    pub key: ::core::option::Option<schema_service_get_schema_request::Key>,
-}
-/// Nested message and enum types in `SchemaServiceGetSchemaRequest`.
-pub mod schema_service_get_schema_request {
-    /// The schema's identifier; required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Key {
-        /// Its ID.
-        #[prost(int32, tag = "1")]
-        Id(i32),
-        /// Its GUID.
-        #[prost(string, tag = "2")]
-        Guid(::prost::alloc::string::String),
-    }
-}
-/// A schema.
+/// The result of a survey.
+#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaServiceGetSchemaResponse {
-    /// One of the versions that have the schema and that the caller may read.
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<SchemaVersion>,
-}
-/// Requests one version of a subject.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceGetVersionRequest {
-    /// The subject.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The version; -1 means the latest.
-    #[prost(int32, tag = "2")]
-    pub version: i32,
-    /// Whether the version may be soft-deleted.
-    #[prost(bool, tag = "3")]
-    pub include_deleted: bool,
-    /// Whether to return Protobuf as a base64 FileDescriptorProto.
-    #[prost(bool, tag = "4")]
-    pub serialized: bool,
-}
-/// One version of a subject.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaServiceGetVersionResponse {
-    /// The version.
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<SchemaVersion>,
-}
-/// Requests one page of subjects.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceListSubjectsRequest {
-    /// Only names that begin with this text.
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-    /// A subject is soft-deleted if all of its versions are.
-    #[prost(enumeration = "DeletedFilter", tag = "2")]
-    pub deleted: i32,
-    /// Whether to include subjects that have settings but no version that passes the filter.
-    #[prost(bool, tag = "3")]
-    pub include_settings_only: bool,
-    /// The previous response's `next_page_token`; empty for the first page.
-    #[prost(string, tag = "4")]
-    pub page_token: ::prost::alloc::string::String,
-}
-/// One page of subjects.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaServiceListSubjectsResponse {
-    /// A page may be short, or even empty, although more follow.
-    #[prost(message, repeated, tag = "1")]
-    pub subjects: ::prost::alloc::vec::Vec<Subject>,
-    /// Requests the next page; empty after the last one.
-    #[prost(string, tag = "2")]
-    pub next_page_token: ::prost::alloc::string::String,
-}
-/// Requests one page of versions.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceListVersionsRequest {
-    /// Whether soft-deleted versions are listed.
-    #[prost(enumeration = "DeletedFilter", tag = "5")]
-    pub deleted: i32,
-    /// Whether to list only each subject's highest version.
-    #[prost(bool, tag = "6")]
-    pub latest_only: bool,
-    /// Whether to return the whole definitions.
-    #[prost(bool, tag = "7")]
-    pub include_text: bool,
-    /// The previous response's `next_page_token`; empty for the first page.
-    #[prost(string, tag = "8")]
-    pub page_token: ::prost::alloc::string::String,
-    /// Which versions to list; by default, all.
-    #[prost(oneof = "schema_service_list_versions_request::Filter", tags = "1, 2, 3, 4")]
-    pub filter: ::core::option::Option<schema_service_list_versions_request::Filter>,
-}
-/// Nested message and enum types in `SchemaServiceListVersionsRequest`.
-pub mod schema_service_list_versions_request {
-    /// Which versions to list; by default, all.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Filter {
-        /// Those of one subject. Fails with UNKNOWN_SUBJECT if it has none.
-        #[prost(string, tag = "1")]
-        Subject(::prost::alloc::string::String),
-        /// Those of the subjects that begin with this text.
-        #[prost(string, tag = "2")]
-        Prefix(::prost::alloc::string::String),
-        /// Those that have this schema ID. Fails with UNKNOWN_SCHEMA if no schema has it.
-        #[prost(int32, tag = "3")]
-        Id(i32),
-        /// Those whose schemas refer to this subject and version. Its `name` is ignored.
-        #[prost(message, tag = "4")]
-        ReferringTo(super::SchemaReference),
-    }
-}
-/// One page of versions.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaServiceListVersionsResponse {
-    /// A page may be short, or even empty, although more follow.
-    #[prost(message, repeated, tag = "1")]
-    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
-    /// Requests the next page; empty after the last one.
-    #[prost(string, tag = "2")]
-    pub next_page_token: ::prost::alloc::string::String,
-}
-/// Deletes versions. A soft delete hides them from lists and checks, but their IDs still resolve.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceDeleteRequest {
-    /// The subject.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The version; -1 means the latest. If absent, all versions.
-    #[prost(int32, optional, tag = "2")]
-    pub version: ::core::option::Option<i32>,
-    /// Whether to remove versions that are already soft-deleted. Their events become unreadable. The
-    /// subject's settings are removed with its last version.
-    #[prost(bool, tag = "3")]
-    pub permanent: bool,
-}
-/// The result of a deletion.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceDeleteResponse {
-    /// The deleted versions.
-    #[prost(int32, repeated, tag = "1")]
-    pub versions: ::prost::alloc::vec::Vec<i32>,
-}
-/// Requests settings.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceGetSettingsRequest {
-    /// The subject; empty means the whole registry.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-}
-/// The settings of a subject or of the whole registry.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceGetSettingsResponse {
-    /// What has been set there.
-    #[prost(message, optional, tag = "1")]
-    pub own: ::core::option::Option<SchemaSettings>,
-    /// What applies there, with the registry's settings and the defaults filled in.
-    #[prost(message, optional, tag = "2")]
-    pub effective: ::core::option::Option<SchemaSettings>,
-}
-/// Changes settings. Absent fields stay as they are.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceUpdateSettingsRequest {
-    /// The subject; empty means the whole registry.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The new level. UNSPECIFIED removes it, and the `normalize` setting too.
-    #[prost(enumeration = "CompatibilityLevel", optional, tag = "2")]
-    pub compatibility: ::core::option::Option<i32>,
-    /// The new mode. UNSPECIFIED removes it.
-    #[prost(enumeration = "SchemaMode", optional, tag = "3")]
-    pub mode: ::core::option::Option<i32>,
-    /// Whether every registration and lookup normalizes its schema.
-    #[prost(bool, optional, tag = "4")]
-    pub normalize: ::core::option::Option<bool>,
-    /// Whether to allow IMPORT mode although there are versions.
-    #[prost(bool, tag = "5")]
-    pub force: bool,
-}
-/// The result of a change of settings.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaServiceUpdateSettingsResponse {
-    /// What had been set before.
-    #[prost(message, optional, tag = "1")]
-    pub previous: ::core::option::Option<SchemaSettings>,
-    /// What applies now.
-    #[prost(message, optional, tag = "2")]
-    pub effective: ::core::option::Option<SchemaSettings>,
-}
-/// The language of a schema.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum SchemaType {
-    /// In a request: Avro.
-    Unspecified = 0,
-    /// Apache Avro.
-    Avro = 1,
-    /// Protocol Buffers.
-    Protobuf = 2,
-    /// JSON Schema.
-    Json = 3,
-}
-impl SchemaType {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "SCHEMA_TYPE_UNSPECIFIED",
-            Self::Avro => "SCHEMA_TYPE_AVRO",
-            Self::Protobuf => "SCHEMA_TYPE_PROTOBUF",
-            Self::Json => "SCHEMA_TYPE_JSON",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "SCHEMA_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
-            "SCHEMA_TYPE_AVRO" => Some(Self::Avro),
-            "SCHEMA_TYPE_PROTOBUF" => Some(Self::Protobuf),
-            "SCHEMA_TYPE_JSON" => Some(Self::Json),
-            _ => None,
-        }
-    }
-}
-/// What a new version must be compatible with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum CompatibilityLevel {
-    /// Not set.
-    Unspecified = 0,
-    /// Nothing is checked.
-    None = 1,
-    /// The new schema can read data written with the latest version.
-    Backward = 2,
-    /// The new schema can read data written with every version.
-    BackwardTransitive = 3,
-    /// The latest version can read data written with the new schema.
-    Forward = 4,
-    /// Every version can read data written with the new schema.
-    ForwardTransitive = 5,
-    /// Backward and forward.
-    Full = 6,
-    /// Backward and forward, with every version.
-    FullTransitive = 7,
-}
-impl CompatibilityLevel {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "COMPATIBILITY_LEVEL_UNSPECIFIED",
-            Self::None => "COMPATIBILITY_LEVEL_NONE",
-            Self::Backward => "COMPATIBILITY_LEVEL_BACKWARD",
-            Self::BackwardTransitive => "COMPATIBILITY_LEVEL_BACKWARD_TRANSITIVE",
-            Self::Forward => "COMPATIBILITY_LEVEL_FORWARD",
-            Self::ForwardTransitive => "COMPATIBILITY_LEVEL_FORWARD_TRANSITIVE",
-            Self::Full => "COMPATIBILITY_LEVEL_FULL",
-            Self::FullTransitive => "COMPATIBILITY_LEVEL_FULL_TRANSITIVE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "COMPATIBILITY_LEVEL_UNSPECIFIED" => Some(Self::Unspecified),
-            "COMPATIBILITY_LEVEL_NONE" => Some(Self::None),
-            "COMPATIBILITY_LEVEL_BACKWARD" => Some(Self::Backward),
-            "COMPATIBILITY_LEVEL_BACKWARD_TRANSITIVE" => Some(Self::BackwardTransitive),
-            "COMPATIBILITY_LEVEL_FORWARD" => Some(Self::Forward),
-            "COMPATIBILITY_LEVEL_FORWARD_TRANSITIVE" => Some(Self::ForwardTransitive),
-            "COMPATIBILITY_LEVEL_FULL" => Some(Self::Full),
-            "COMPATIBILITY_LEVEL_FULL_TRANSITIVE" => Some(Self::FullTransitive),
-            _ => None,
-        }
-    }
-}
-/// Which changes a subject accepts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum SchemaMode {
-    /// Not set.
-    Unspecified = 0,
-    /// Versions can be registered and deleted.
-    Readwrite = 1,
-    /// Versions and the compatibility level cannot change.
-    Readonly = 2,
-    /// Registrations state their ID and version, and compatibility is not checked.
-    Import = 3,
-}
-impl SchemaMode {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "SCHEMA_MODE_UNSPECIFIED",
-            Self::Readwrite => "SCHEMA_MODE_READWRITE",
-            Self::Readonly => "SCHEMA_MODE_READONLY",
-            Self::Import => "SCHEMA_MODE_IMPORT",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "SCHEMA_MODE_UNSPECIFIED" => Some(Self::Unspecified),
-            "SCHEMA_MODE_READWRITE" => Some(Self::Readwrite),
-            "SCHEMA_MODE_READONLY" => Some(Self::Readonly),
-            "SCHEMA_MODE_IMPORT" => Some(Self::Import),
-            _ => None,
-        }
-    }
-}
-/// Which versions a list includes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum DeletedFilter {
-    /// Only those that are not deleted.
-    Unspecified = 0,
-    /// Soft-deleted ones too.
-    Include = 1,
-    /// Only soft-deleted ones.
-    Only = 2,
-}
-impl DeletedFilter {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "DELETED_FILTER_UNSPECIFIED",
-            Self::Include => "DELETED_FILTER_INCLUDE",
-            Self::Only => "DELETED_FILTER_ONLY",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "DELETED_FILTER_UNSPECIFIED" => Some(Self::Unspecified),
-            "DELETED_FILTER_INCLUDE" => Some(Self::Include),
-            "DELETED_FILTER_ONLY" => Some(Self::Only),
-            _ => None,
-        }
-    }
-}
-/// A registry's counters, and some of its permanently deleted schemas.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct UsedSchemaIds {
-    /// New schemas get the IDs above this one.
-    #[prost(int32, tag = "1")]
-    pub highest_id: i32,
-    /// Once no ID is left above `highest_id`, new schemas get the free IDs above this one. 0 until then.
-    #[prost(int32, tag = "2")]
-    pub overflow_id: i32,
-    /// At most 1,000 permanently deleted schemas, by ID.
-    #[prost(btree_map = "int32, message", tag = "3")]
-    pub removed: ::prost::alloc::collections::BTreeMap<i32, RemovedSchema>,
-}
-/// What remains of a permanently deleted schema.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemovedSchema {
-    /// Its GUID.
-    #[prost(string, tag = "1")]
-    pub guid: ::prost::alloc::string::String,
-    /// An opaque text by which the registry recognises the schema if it is registered again.
-    #[prost(string, tag = "2")]
-    pub fingerprint: ::prost::alloc::string::String,
-}
-/// Requests one page of the used IDs.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaIdServiceListRequest {
-    /// Only deleted schemas with a higher ID than this.
-    #[prost(int32, tag = "1")]
-    pub after: i32,
-}
-/// One page of the used IDs.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaIdServiceListResponse {
-    /// The counters, and the deleted schemas with the lowest IDs.
-    #[prost(message, optional, tag = "1")]
-    pub ids: ::core::option::Option<UsedSchemaIds>,
-    /// Whether more deleted schemas follow.
-    #[prost(bool, tag = "2")]
-    pub has_more: bool,
-}
-/// Marks IDs as used.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaIdServiceReserveRequest {
-    /// The IDs.
-    #[prost(message, optional, tag = "1")]
-    pub ids: ::core::option::Option<UsedSchemaIds>,
-}
-/// The IDs are reserved.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaIdServiceReserveResponse {}
-/// The producer that may write under a name.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionProducer {
-    /// The producer ID to put into batches.
-    #[prost(int64, tag = "1")]
-    pub id: i64,
-    /// The producer epoch to put into batches.
-    #[prost(uint32, tag = "2")]
-    pub epoch: u32,
-}
-/// Takes over a name.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceBeginRequest {
-    /// The name (Kafka's transactional ID): 1 to 512 bytes, without control characters.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// How long each transaction may stay open before the coordinator aborts it; 0 means 60 s.
-    #[prost(uint32, tag = "2")]
-    pub timeout_ms: u32,
-    /// The caller's producer, to continue after TRANSACTION_ABORTED. The request then fails with
-    /// PRODUCER_FENCED if another producer has taken over the name.
-    #[prost(message, optional, tag = "3")]
-    pub current: ::core::option::Option<TransactionProducer>,
-}
-/// The name's new producer.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceBeginResponse {
-    /// The producer for the first transaction.
-    #[prost(message, optional, tag = "1")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-}
-/// Commits a transaction. All of its batches must have been acknowledged.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionServiceCommitRequest {
-    /// The name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The producer that wrote the transaction.
-    #[prost(message, optional, tag = "2")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-    /// The consumer offsets to commit with it. If a group rejects one, the transaction is aborted.
-    #[prost(message, repeated, tag = "3")]
-    pub offsets: ::prost::alloc::vec::Vec<TransactionOffsets>,
-}
-/// Offsets of one consumer group.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionOffsets {
-    /// The group's name.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// The member that read the events. It must still own each partition at the given epoch. Empty if
-    /// the group has no members; the epochs are then ignored.
-    #[prost(string, tag = "2")]
-    pub member_id: ::prost::alloc::string::String,
-    /// The offsets of the next events to read.
-    #[prost(message, repeated, tag = "3")]
-    pub offsets: ::prost::alloc::vec::Vec<OwnedOffset>,
-}
-/// The transaction is committed.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceCommitResponse {
-    /// The producer for the next transaction.
-    #[prost(message, optional, tag = "1")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-}
-/// Aborts a transaction.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceAbortRequest {
-    /// The name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The producer that wrote the transaction. An operator omits it to abort whichever transaction is
-    /// open; its producer then gets TRANSACTION_ABORTED.
-    #[prost(message, optional, tag = "2")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-    /// Without `producer`: aborts only the transaction that Describe reported with this start time. If
-    /// that one has ended, nothing changes and `was_open` is false.
-    #[prost(int64, optional, tag = "3")]
-    pub started_at_ms: ::core::option::Option<i64>,
-}
-/// No transaction is open.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceAbortResponse {
-    /// The producer for the next transaction; absent if the request had none.
-    #[prost(message, optional, tag = "1")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-    /// For a request without a producer: whether it aborted a transaction.
-    #[prost(bool, tag = "2")]
-    pub was_open: bool,
-}
-/// A name and its latest transaction.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionDescription {
-    /// The name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The transaction's state.
-    #[prost(enumeration = "TransactionState", tag = "2")]
-    pub state: i32,
-    /// The current producer.
-    #[prost(message, optional, tag = "3")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-    /// The timeout of each transaction.
+pub struct HealthReport {
+    /// Whether no finding is a problem.
+    #[prost(bool, tag = "1")]
+    pub is_healthy: bool,
+    /// The findings. Topics that the caller may not see are not named.
+    #[prost(message, repeated, tag = "2")]
+    pub findings: ::prost::alloc::vec::Vec<HealthFinding>,
+    /// The number of further findings, by kind.
+    #[prost(btree_map = "string, uint64", tag = "3")]
+    pub omitted: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// The partitions without a leader.
     #[prost(uint32, tag = "4")]
-    pub timeout_ms: u32,
-    /// When the transaction began, in milliseconds since the Unix epoch; absent unless it is ongoing
-    /// or in a prepare state.
-    #[prost(int64, optional, tag = "5")]
-    pub started_at_ms: ::core::option::Option<i64>,
-    /// How long ago it began, by the coordinator's monotonic clock; absent like `started_at_ms`.
-    #[prost(uint64, optional, tag = "6")]
-    pub open_ms: ::core::option::Option<u64>,
-    /// The number of partitions in the transaction.
-    #[prost(uint32, tag = "7")]
-    pub partition_count: u32,
-    /// Those of its partitions whose topic exists and that the caller may see. Only Describe sets it.
-    #[prost(message, repeated, tag = "8")]
-    pub partitions: ::prost::alloc::vec::Vec<TransactionPartition>,
-    /// The node that coordinates the name.
-    #[prost(uint64, tag = "9")]
-    pub coordinator_node_id: u64,
+    pub leaderless_partitions: u32,
+    /// The partitions with a lagging or unavailable replica.
+    #[prost(uint32, tag = "5")]
+    pub under_replicated_partitions: u32,
+    /// The members that are not alive.
+    #[prost(uint64, repeated, tag = "6")]
+    pub dead_node_ids: ::prost::alloc::vec::Vec<u64>,
 }
-/// A partition that takes part in a transaction.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionPartition {
-    /// The topic's name; `__consumer_offsets` if the transaction commits offsets.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-}
-/// Requests one name's transaction.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceDescribeRequest {
-    /// The name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-}
-/// One name's transaction.
+/// One thing that a survey has found.
+#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionServiceDescribeResponse {
-    /// The transaction.
-    #[prost(message, optional, tag = "1")]
-    pub transaction: ::core::option::Option<TransactionDescription>,
-}
-/// Requests a page of names. A name is listed if it passes every filter that is set.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceListRequest {
-    /// Only transactions in one of these states.
-    #[prost(enumeration = "TransactionState", repeated, tag = "1")]
-    pub states: ::prost::alloc::vec::Vec<i32>,
-    /// Only transactions of one of these producer IDs.
-    #[prost(int64, repeated, tag = "2")]
-    pub producer_ids: ::prost::alloc::vec::Vec<i64>,
-    /// Only transactions that have been open for at least this long.
-    #[prost(uint64, optional, tag = "3")]
-    pub open_ms_min: ::core::option::Option<u64>,
-    /// Only names that begin with this text.
+pub struct HealthFinding {
+    /// What was found, such as `node_down`. Later versions may add kinds.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// What it means.
+    #[prost(enumeration = "FindingSeverity", tag = "2")]
+    pub severity: i32,
+    /// The type of its subject: `cluster`, `node`, `topic`, `group`, `queue`, `transaction`, `mirror`
+    /// or `address`.
+    #[prost(string, tag = "3")]
+    pub resource: ::prost::alloc::string::String,
+    /// The subject's name or id; empty for the cluster.
     #[prost(string, tag = "4")]
-    pub prefix: ::prost::alloc::string::String,
-    /// Only names after this one: the last name of the previous page.
+    pub name: ::prost::alloc::string::String,
+    /// What is wrong, for people.
     #[prost(string, tag = "5")]
-    pub after: ::prost::alloc::string::String,
-    /// The size of the page, at most 1,000; 0 means 1,000.
-    #[prost(uint32, tag = "6")]
-    pub count_max: u32,
+    pub cause: ::prost::alloc::string::String,
+    /// What to do, for people; may be empty.
+    #[prost(string, tag = "6")]
+    pub advice: ::prost::alloc::string::String,
+    /// The same for programs: alternatives, the least drastic first. Empty if the cluster resolves it
+    /// by itself, or if only a person can decide.
+    #[prost(message, repeated, tag = "7")]
+    pub remedies: ::prost::alloc::vec::Vec<Remedy>,
+    /// Whether waiting cannot end it.
+    #[prost(bool, tag = "8")]
+    pub needs_operator: bool,
+    /// How many events, messages or other items are affected; absent if that is not known.
+    #[prost(uint64, optional, tag = "9")]
+    pub count: ::core::option::Option<u64>,
+    /// Whether more than `count` may be affected.
+    #[prost(bool, tag = "10")]
+    pub is_lower_bound: bool,
+    /// A command that shows more; may be empty.
+    #[prost(string, tag = "11")]
+    pub command: ::prost::alloc::string::String,
 }
-/// A page of names. The request fails with NOT_READY unless every coordinator responds.
+/// One way to resolve a finding.
+#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionServiceListResponse {
-    /// The transactions, by name.
+pub struct Remedy {
+    /// In order. A survey afterwards may name further steps.
     #[prost(message, repeated, tag = "1")]
-    pub transactions: ::prost::alloc::vec::Vec<TransactionDescription>,
-    /// Whether more names follow.
-    #[prost(bool, tag = "2")]
-    pub has_more: bool,
+    pub steps: ::prost::alloc::vec::Vec<RemedyStep>,
 }
-/// The state of a name's latest transaction.
+/// A step of a remedy.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemedyStep {
+    /// What it does.
+    #[prost(enumeration = "RemedyAction", tag = "1")]
+    pub action: i32,
+    /// The node that it concerns; 0 if none.
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    /// The arguments of `broker-cli`, not quoted.
+    #[prost(string, repeated, tag = "3")]
+    pub arguments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// What a finding means for the cluster.
+#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum TransactionState {
-    /// Never sent.
+pub enum FindingSeverity {
+    /// Not used.
     Unspecified = 0,
-    /// The producer has not started a transaction yet.
-    Empty = 1,
-    /// The transaction is open.
-    Ongoing = 2,
-    /// The transaction is committed, but not every partition has stored that yet.
-    PrepareCommit = 3,
-    /// The transaction is aborted, but not every partition has stored that yet.
-    PrepareAbort = 4,
-    /// The transaction is committed.
-    CompleteCommit = 5,
-    /// The transaction is aborted.
-    CompleteAbort = 6,
+    /// The cluster is not healthy.
+    Problem = 1,
+    /// A change that maintenance should wait for.
+    InProgress = 2,
+    /// Information about the cluster, which stays healthy.
+    Notice = 3,
+    /// An application or a feature has stopped.
+    Critical = 4,
+    /// An application or a feature may need attention.
+    Warning = 5,
+    /// Something could not be checked.
+    Unknown = 6,
 }
-impl TransactionState {
+impl FindingSeverity {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::Unspecified => "TRANSACTION_STATE_UNSPECIFIED",
-            Self::Empty => "TRANSACTION_STATE_EMPTY",
-            Self::Ongoing => "TRANSACTION_STATE_ONGOING",
-            Self::PrepareCommit => "TRANSACTION_STATE_PREPARE_COMMIT",
-            Self::PrepareAbort => "TRANSACTION_STATE_PREPARE_ABORT",
-            Self::CompleteCommit => "TRANSACTION_STATE_COMPLETE_COMMIT",
-            Self::CompleteAbort => "TRANSACTION_STATE_COMPLETE_ABORT",
+            Self::Unspecified => "FINDING_SEVERITY_UNSPECIFIED",
+            Self::Problem => "FINDING_SEVERITY_PROBLEM",
+            Self::InProgress => "FINDING_SEVERITY_IN_PROGRESS",
+            Self::Notice => "FINDING_SEVERITY_NOTICE",
+            Self::Critical => "FINDING_SEVERITY_CRITICAL",
+            Self::Warning => "FINDING_SEVERITY_WARNING",
+            Self::Unknown => "FINDING_SEVERITY_UNKNOWN",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "TRANSACTION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "TRANSACTION_STATE_EMPTY" => Some(Self::Empty),
-            "TRANSACTION_STATE_ONGOING" => Some(Self::Ongoing),
-            "TRANSACTION_STATE_PREPARE_COMMIT" => Some(Self::PrepareCommit),
-            "TRANSACTION_STATE_PREPARE_ABORT" => Some(Self::PrepareAbort),
-            "TRANSACTION_STATE_COMPLETE_COMMIT" => Some(Self::CompleteCommit),
-            "TRANSACTION_STATE_COMPLETE_ABORT" => Some(Self::CompleteAbort),
+            "FINDING_SEVERITY_UNSPECIFIED" => Some(Self::Unspecified),
+            "FINDING_SEVERITY_PROBLEM" => Some(Self::Problem),
+            "FINDING_SEVERITY_IN_PROGRESS" => Some(Self::InProgress),
+            "FINDING_SEVERITY_NOTICE" => Some(Self::Notice),
+            "FINDING_SEVERITY_CRITICAL" => Some(Self::Critical),
+            "FINDING_SEVERITY_WARNING" => Some(Self::Warning),
+            "FINDING_SEVERITY_UNKNOWN" => Some(Self::Unknown),
+            _ => None,
+        }
+    }
+}
+/// What a step of a remedy does.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RemedyAction {
+    /// Not used.
+    Unspecified = 0,
+    /// Run `broker-cli` with the step's arguments.
+    Run = 1,
+    /// Start the node with its data directory.
+    StartNode = 2,
+    /// Start the node with an empty data directory.
+    StartEmpty = 3,
+    /// Start a new node with the cluster's seeds, in the rack of the step's node if it has one.
+    AddNode = 4,
+    /// Restore the node's links.
+    RepairNetwork = 5,
+    /// Make the node's disk writable, with free space.
+    RepairDisk = 6,
+    /// Correct the node's settings, or the files that they name.
+    Reconfigure = 7,
+}
+impl RemedyAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REMEDY_ACTION_UNSPECIFIED",
+            Self::Run => "REMEDY_ACTION_RUN",
+            Self::StartNode => "REMEDY_ACTION_START_NODE",
+            Self::StartEmpty => "REMEDY_ACTION_START_EMPTY",
+            Self::AddNode => "REMEDY_ACTION_ADD_NODE",
+            Self::RepairNetwork => "REMEDY_ACTION_REPAIR_NETWORK",
+            Self::RepairDisk => "REMEDY_ACTION_REPAIR_DISK",
+            Self::Reconfigure => "REMEDY_ACTION_RECONFIGURE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REMEDY_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "REMEDY_ACTION_RUN" => Some(Self::Run),
+            "REMEDY_ACTION_START_NODE" => Some(Self::StartNode),
+            "REMEDY_ACTION_START_EMPTY" => Some(Self::StartEmpty),
+            "REMEDY_ACTION_ADD_NODE" => Some(Self::AddNode),
+            "REMEDY_ACTION_REPAIR_NETWORK" => Some(Self::RepairNetwork),
+            "REMEDY_ACTION_REPAIR_DISK" => Some(Self::RepairDisk),
+            "REMEDY_ACTION_RECONFIGURE" => Some(Self::Reconfigure),
             _ => None,
         }
     }

@@ -1,6 +1,9 @@
 //! Bootstraps ("founds") a cluster, once, from seeds that are all reachable, all empty and all
 //! configured with the same seed list.
 //!
+//! No peer (`node.peers`) may belong to a cluster either, or a lone seed that has lost its disk
+//! would found a second one.
+//!
 //! The first seed coordinates. Every seed persists a *promise* to join the proposed cluster before
 //! any of them becomes a member, so one seed list can never produce two clusters. `joining` adds
 //! nodes to an existing cluster.
@@ -11,10 +14,11 @@ use std::sync::Arc;
 use futures::future::join_all;
 use highwater_wire::internal::{
     ConfirmFoundingRequest, Founding, FoundingMember, GetFoundingStateRequest,
-    GetFoundingStateResponse, PromiseFoundingRequest,
+    PromiseFoundingRequest,
 };
 use parking_lot::Mutex;
 
+use crate::cluster::peer::PeerState;
 use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::cluster::saved_message::SavedMessage;
 use crate::error::BrokerError;
@@ -36,6 +40,8 @@ pub(crate) struct Bootstrapper {
     /// requests promises, and only after every seed has reported that it belongs to no cluster.
     pub(crate) promises: SavedMessage<Founding>,
     pub(crate) seeds: Vec<String>,
+    /// Further addresses at which the cluster may exist, although no seed knows it any more.
+    pub(crate) peers: Vec<String>,
     pub(crate) own: FoundingMember,
     /// Whether the cluster starts with authorization enforced.
     pub(crate) auth_is_on: bool,
@@ -75,16 +81,17 @@ impl ResolvedSeeds {
 }
 
 /// A seed address and its response.
-type SeedResponse<'a> = (&'a String, GetFoundingStateResponse);
+type SeedResponse<'a> = (&'a String, PeerState);
 
 impl Bootstrapper {
     /// Queries every seed and takes the next bootstrap step, if any. `new_cluster_id` is used if
     /// this node coordinates and has no earlier attempt to resume.
     pub(crate) async fn round(&self, new_cluster_id: String) -> BootstrapOutcome {
-        let results = join_all(self.seeds.iter().map(|seed| self.fetch_state(seed))).await;
+        let addresses = || self.seeds.iter().chain(&self.peers);
+        let results = join_all(addresses().map(|address| self.fetch_state(address))).await;
         let mut responses = Vec::new();
         let mut missing = Vec::new();
-        for (seed, response) in self.seeds.iter().zip(results) {
+        for (seed, response) in addresses().zip(results) {
             match response {
                 Ok(response) => responses.push((seed, response)),
                 Err(error) => missing.push(error.to_string()),
@@ -95,11 +102,13 @@ impl Bootstrapper {
         }
         if !missing.is_empty() {
             *self.resolved.lock() = None;
+            let all = if self.peers.is_empty() { "seed" } else { "seed and peer" };
             return BootstrapOutcome::Waiting(format!(
-                "waiting for every seed: {}",
+                "waiting for every {all}: {}",
                 missing.join("; ")
             ));
         }
+        responses.truncate(self.seeds.len());
         let resolved = self.resolve_seeds(&responses);
         if !resolved.matches_advertised
             && let Err(why) = self.check_advertised(&resolved).await
@@ -124,13 +133,13 @@ impl Bootstrapper {
 
     /// Fetches a seed's state. This node's own state is built locally, because its listener may not
     /// be up yet.
-    async fn fetch_state(&self, seed: &str) -> Result<GetFoundingStateResponse, PeerError> {
+    async fn fetch_state(&self, seed: &str) -> Result<PeerState, PeerError> {
         if seed == self.own.internal_address {
-            return Ok(GetFoundingStateResponse {
+            return Ok(PeerState {
                 seeds: self.seeds.clone(),
                 member: Some(self.own.clone()),
                 feature_level: self.own.feature_level,
-                ..GetFoundingStateResponse::default()
+                ..PeerState::default()
             });
         }
         let seeds = self.seeds.clone();
@@ -138,7 +147,7 @@ impl Bootstrapper {
         self.calls.get_founding_state(seed, request).await
     }
 
-    fn is_own(&self, response: &GetFoundingStateResponse) -> bool {
+    fn is_own(&self, response: &PeerState) -> bool {
         response.member.as_ref().is_some_and(|member| member.incarnation == self.own.incarnation)
     }
 
@@ -219,7 +228,7 @@ impl Bootstrapper {
         responses: &[SeedResponse<'_>],
     ) -> Result<(), String> {
         let own = resolved.incarnations();
-        let agrees = |response: &GetFoundingStateResponse| {
+        let agrees = |response: &PeerState| {
             response.founders == own
                 || (resolved.matches_advertised && response.seeds == self.seeds)
         };

@@ -6,28 +6,23 @@
 
 pub(in crate::cluster) mod plan;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_wire::internal::metadata_command::Command;
-use highwater_wire::internal::{
-    AdmitNode, DrainNode, GetFoundingStateRequest, MetadataVoterSet, NodeImage, RetireNode,
-};
+use highwater_wire::internal::{AdmitNode, DrainNode, MetadataVoterSet, NodeImage, RetireNode};
 
 use self::plan::{MemberAction, MoveQueue, member_action};
 use crate::cluster::metadata::{Metadata, MetadataTarget};
 use crate::cluster::node::Node;
 use crate::cluster::placement::ClusterState;
-use crate::cluster::placement::moves::Stuck;
+use crate::cluster::planner::{NodeFacts, Unfit};
 use crate::cluster::proposals::commands::command;
-use crate::cluster::view::PartitionView;
 use crate::cluster::{METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
+use crate::findings::Kind;
 use crate::internal_topics::is_internal;
 use crate::replica::PartitionHandle;
 
-/// The moves in progress that are described one by one.
-const MOVES_LISTED_MAX: usize = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time without a metadata leader after which a node checks whether it missed a recovery.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,6 +71,9 @@ impl Node {
                 outcome = pass => {
                     if let Err(error) = outcome {
                         tracing::debug!(%error, "a membership controller step failed; retrying");
+                        let cause = format!("it cannot start repairs or move votes: {error}");
+                        let board = self.inner.deps.metrics.findings();
+                        board.record_failure(Kind::ControllerFailing.of_cluster(cause));
                     }
                 }
             }
@@ -99,6 +97,10 @@ impl Node {
                 let retire = RetireNode { node_id: node };
                 self.propose_command(command(Command::RetireNode(retire))).await?;
                 tracing::info!(node, "a node has left the cluster");
+            }
+            Some(MemberAction::MarkReplaced(node)) => {
+                self.propose_command(command(Command::MarkReplaced(node))).await?;
+                tracing::info!(node, "a dead node has been replaced, and is no longer a member");
             }
             None => {}
         }
@@ -147,8 +149,7 @@ impl Node {
         if known.id == self.id() {
             return true;
         }
-        let request = GetFoundingStateRequest::default();
-        let response = self.inner.deps.calls.get_founding_state(&known.internal_address, request);
+        let response = self.identify_peer(&known.internal_address);
         if let Some(responder) = response.await.ok().and_then(|response| response.member) {
             return responder.incarnation == known.incarnation;
         }
@@ -164,7 +165,7 @@ impl Node {
     /// moved.
     pub async fn remove_node(&self, node_id: NodeId) -> Result<(), BrokerError> {
         self.shared_member_view()?;
-        check_enough_nodes_remain(&self.metadata(), node_id)?;
+        check_enough_nodes_remain(&self.cluster_state(), node_id)?;
         let drain = DrainNode { node_id };
         self.propose_command(command(Command::DrainNode(drain))).await.map(drop)
     }
@@ -179,30 +180,12 @@ impl Node {
     #[doc(hidden)]
     pub fn in_progress_with_names(&self, name: impl Fn(&str) -> String) -> Vec<String> {
         let state = self.cluster_state();
-        let (metadata, mut lines) = (&state.metadata, Self::describe_drains(&state));
-        lines.extend(self.describe_metadata_member_change(metadata));
-        for node in metadata.nodes.values().filter(|node| node.awaits_directory) {
-            lines.push(format!("node {} may rejoin with an empty data directory", node.id));
-        }
-        let awaited =
-            metadata.topics.moving().filter(|it| !metadata.balance.cause(*it).is_background);
-        let mut moving: Vec<_> =
-            awaited.filter_map(|group| metadata.topics.locate(group)).collect();
-        moving.sort_by(|a, b| (&a.0.name, a.1).cmp(&(&b.0.name, b.1)));
-        for (topic, number, partition) in moving.iter().take(MOVES_LISTED_MAX) {
-            lines.push(describe_move(&name(&topic.name), *number as usize, partition));
-        }
-        if moving.len() > MOVES_LISTED_MAX {
-            lines.push(format!(
-                "and {} more partitions are moving",
-                moving.len() - MOVES_LISTED_MAX
-            ));
-        }
-        lines
+        let changes = state.changes(self.describe_metadata_member_change(&state.metadata), name);
+        changes.iter().map(|change| change.message.text()).collect()
     }
 
     /// Describes a pending change of the metadata group's members, if any.
-    fn describe_metadata_member_change(&self, metadata: &Metadata) -> Option<String> {
+    pub(crate) fn describe_metadata_member_change(&self, metadata: &Metadata) -> Option<String> {
         let members = self.engine().get(METADATA_GROUP)?.members();
         let target = metadata.metadata_target();
         let is_reached = members.outgoing.is_empty()
@@ -220,83 +203,39 @@ impl Node {
             }
         }
     }
-
-    /// Describes the removal of each draining node.
-    fn describe_drains(state: &ClusterState) -> Vec<String> {
-        let draining: Vec<NodeId> =
-            state.nodes.iter().filter(|it| it.is_leaving).map(|it| it.id).collect();
-        if draining.is_empty() {
-            return Vec::new();
-        }
-        let stuck = state.plan(&BTreeSet::new(), None).stuck;
-        let describe = |node| {
-            let left =
-                state.metadata.topics.partitions().filter(|it| it.assigned_to(node).is_some());
-            Self::describe_drain(
-                node,
-                left.count(),
-                stuck.get(&(node, Stuck::NoRoom)).copied().unwrap_or(0),
-            )
-        };
-        draining.into_iter().map(describe).collect()
-    }
-
-    fn describe_drain(node: NodeId, left: usize, stuck: usize) -> String {
-        let prefix = format!("node {node} is draining");
-        match (left, stuck) {
-            (0, _) => {
-                format!("{prefix}: it holds no more partitions and is leaving the metadata group")
-            }
-            (left, 0) => format!("{prefix}: {left} replicas still have to move"),
-            (left, stuck) => format!(
-                "{prefix}: {left} replicas still have to move, and no live node can take {stuck} of them; let another node join, or free disk space or open files"
-            ),
-        }
-    }
 }
 
 /// Checks that enough nodes would remain for the replication factor of every partition on
 /// `node_id`. Internal topics shrink with the cluster.
-fn check_enough_nodes_remain(metadata: &Metadata, node_id: NodeId) -> Result<(), BrokerError> {
-    let remaining_nodes = metadata.active_nodes().filter(|node| node.id != node_id).count();
-    for topic in metadata.topics.values().filter(|topic| !is_internal(&topic.name)) {
+pub(in crate::cluster) fn check_enough_nodes_remain(
+    state: &ClusterState,
+    node_id: NodeId,
+) -> Result<(), BrokerError> {
+    let others: Vec<&NodeFacts> = state.active().filter(|node| node.id != node_id).collect();
+    for topic in state.metadata.topics.values().filter(|topic| !is_internal(&topic.name)) {
+        let is_tiered = state.metadata.tiering.was_tiered(&topic.name);
+        // Giving up a dead node loses nothing more, and a recovery may need it.
+        let unfit = others.iter().filter(|_| state.is_up(node_id)).filter_map(|node| {
+            Some((node.id, node.unfit(is_tiered).find(|it| *it >= Unfit::NoStore)?))
+        });
+        let unfit: Vec<(NodeId, Unfit)> = unfit.collect();
+        let remaining = others.len() - unfit.len();
         let affected = topic.partitions.iter().filter(|p| p.assigned_to(node_id).is_some());
         let replicas =
             affected.map(|partition| partition.target_nodes().count()).max().unwrap_or(0);
-        if replicas > remaining_nodes {
+        if replicas > remaining {
+            let unfit =
+                unfit.iter().map(|(node, why)| format!(" (node {node} {})", why.describe()));
             return Err(BrokerError::InvalidArgument {
                 field: "node_id".into(),
                 why: format!(
-                    "topic '{}' has {replicas} replicas per partition, but removing node {node_id} would leave {remaining_nodes} nodes; \
-                     let another node join first",
-                    topic.name
+                    "topic '{}' has {replicas} replicas per partition, but removing node {node_id} \
+                     would leave {remaining} nodes{}; let another node join first",
+                    topic.name,
+                    unfit.collect::<String>()
                 ),
             });
         }
     }
     Ok(())
-}
-
-fn describe_move(topic: &str, number: usize, partition: &PartitionView) -> String {
-    let format_list = |nodes: &[(u64, NodeId)]| {
-        let ids: Vec<String> = nodes.iter().map(|(_, node)| node.to_string()).collect();
-        ids.join(", ")
-    };
-    let (from, to) = (format_list(&partition.replicas), format_list(&partition.target));
-    let is_new = |(id, _): &&(u64, NodeId)| !partition.replicas.iter().any(|(old, _)| old == id);
-    let new: Vec<(u64, NodeId)> = partition.target.iter().filter(is_new).copied().collect();
-    let had_replica = |node: &NodeId| partition.replicas.iter().any(|(_, on)| on == node);
-    match new.as_slice() {
-        [] => format!("{topic}/{number} is moving from nodes {from} to nodes {to}"),
-        all if all.iter().all(|(_, node)| had_replica(node)) => {
-            format!(
-                "{topic}/{number} gets a new replica in place of its old one on node {}",
-                format_list(all)
-            )
-        }
-        _ => format!(
-            "{topic}/{number} is moving from nodes {from} to nodes {to}: node {} gets a new replica",
-            format_list(&new)
-        ),
-    }
 }

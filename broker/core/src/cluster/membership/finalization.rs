@@ -72,7 +72,7 @@ impl Node {
             }
         };
         let state = self.cluster_state();
-        let needed = state.nodes.iter().filter(|node| !state.is_replaced(node.id));
+        let needed = state.nodes.iter().filter(|node| !state.is_rebuilt(node.id));
         needed.map(|node| (node.id, level(node.id))).collect()
     }
 

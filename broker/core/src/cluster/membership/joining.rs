@@ -9,10 +9,11 @@ use std::time::Duration;
 use highwater_storage::StorageError;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
-    JoinClusterRequest, JoinClusterResponse, JoinNode, ReplaceMetadataReplica,
+    FoundingMember, JoinClusterRequest, JoinClusterResponse, JoinNode, ReplaceMetadataReplica,
 };
 
 use crate::cluster::NodeId;
+use crate::cluster::metadata::removed_message;
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 use crate::cluster::proposals::commands::command;
@@ -30,6 +31,25 @@ impl Node {
     /// human-readable, and the caller should retry.
     pub(crate) async fn join(&self, members: &[String], cluster_id: &str) -> Result<(), String> {
         let own = self.inner.membership.bootstrapper.own.clone();
+        let joined = match self.request_join(members, cluster_id, own.clone()).await {
+            // The ID came from this node's position among the seeds, which it may be unable to change.
+            Err(why)
+                if self.inner.config.node_id.is_none()
+                    && why.contains(&removed_message(own.node_id)) =>
+            {
+                self.request_join(members, cluster_id, FoundingMember { node_id: 0, ..own }).await
+            }
+            response => response,
+        };
+        self.complete_join(joined?).await
+    }
+
+    async fn request_join(
+        &self,
+        members: &[String],
+        cluster_id: &str,
+        own: FoundingMember,
+    ) -> Result<JoinClusterResponse, String> {
         let requested = own.node_id;
         let request = JoinClusterRequest { node: Some(own), replaces_metadata_replica_id: 0 };
         let mut errors: Vec<String> = Vec::new();
@@ -41,7 +61,7 @@ impl Node {
                         && joined.node_id != 0
                         && (requested == 0 || requested == joined.node_id);
                     return match is_usable {
-                        true => self.complete_join(joined).await,
+                        true => Ok(joined),
                         false => {
                             Err(format!("{member} accepted the join, but its response is invalid"))
                         }
@@ -127,6 +147,7 @@ impl Node {
     /// Runs until the metadata leader rejects this node as a member, then fails the node.
     /// Membership is checked only while there is no contact with the leader.
     pub(crate) async fn watch_membership(&self) {
+        let mut may_have_returned = false;
         loop {
             let _ =
                 tokio::time::timeout(CHECK_INTERVAL, self.inner.membership.unregistered.notified())
@@ -136,8 +157,15 @@ impl Node {
                 self.register().await;
             }
             if self.is_alive(self.metadata_leader()) {
+                // A learner holds no election, so nothing else tells it that its replica is obsolete.
+                if may_have_returned {
+                    may_have_returned = self.adopt_assigned_metadata_replica().await.is_err();
+                }
                 continue;
             }
+            // If this node was replaced meanwhile, the command makes it a member again.
+            may_have_returned = true;
+            self.search(0).await;
             if let Some(outcome) = self.fetch_leader_rejection(&self.node_started_command()).await {
                 return self.fail_rejected(&outcome);
             }

@@ -16,6 +16,7 @@ use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 use crate::cluster::view::PartitionView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
+use crate::findings::{Severity, format_list};
 use crate::replica::{Members, PartitionHandle};
 
 /// The feature level from which every node supports `GetMembers`.
@@ -23,9 +24,8 @@ pub(crate) const GET_MEMBERS_LEVEL: u32 = 4;
 
 /// Timeout for a node to catch up with the metadata.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+const START_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum number of partitions listed as depending on a node. The rest are only counted.
-const BLOCKERS_LISTED_MAX: usize = 10;
 
 /// The Raft group memberships reported by leaders.
 pub(crate) struct MemberReports {
@@ -38,9 +38,9 @@ pub(crate) struct MemberReports {
 
 /// The voters of the metadata group.
 pub struct MetadataVoters {
-    count: usize,
+    pub(crate) count: usize,
     /// The nodes whose replicas are not in sync.
-    behind: Vec<NodeId>,
+    pub(crate) behind: Vec<NodeId>,
 }
 
 impl MetadataVoters {
@@ -60,7 +60,7 @@ impl MetadataVoters {
 }
 
 /// Whether a replica is lost or about to be replaced.
-fn is_lost_or_superseded(
+pub(crate) fn is_lost_or_superseded(
     metadata: &Metadata,
     group: GroupId,
     replica: ReplicaId,
@@ -85,12 +85,25 @@ fn is_lost_or_superseded_by(
         || assigned.is_some_and(|newer| newer > replica)
 }
 
+/// Returns the nodes whose replicas of a partition are lost or superseded.
+pub(crate) fn lost_replica_nodes(metadata: &Metadata, partition: &PartitionView) -> Vec<NodeId> {
+    let lost = partition.replicas.iter().filter(|(id, node)| {
+        is_lost_or_superseded_by(metadata, partition.assigned_to(*node), *id, *node)
+    });
+    lost.map(|(_, node)| *node).collect()
+}
+
 impl Node {
     /// Handles `NodeService.GetMembers`: reports the members of the requested Raft groups that this
     /// node leads, and the node's own health.
     pub async fn led_group_members(&self, request: &GetMembersRequest) -> GetMembersResponse {
         if request.wants_loads {
             return self.local_loads(request).await;
+        }
+        if request.wants_start_check {
+            let check = self.inner.deps.metrics.findings().check_start();
+            // The last result is the best that a slow check can give.
+            _ = tokio::time::timeout(START_CHECK_TIMEOUT, check).await;
         }
         let led = request.group_ids.iter().filter_map(|group| {
             let replica = self.replica(*group).filter(PartitionHandle::is_leader)?;
@@ -102,11 +115,13 @@ impl Node {
             })
         });
         let led: Vec<_> = join_all(led).await.into_iter().flatten().collect();
-        let metadata = self.metadata();
+        let (metadata, findings) = (self.metadata(), self.own_findings());
+        let problems = findings.iter().filter(|it| it.severity() == Severity::Problem);
         GetMembersResponse {
             groups: led.iter().map(|leader| self.member_report(leader, &metadata)).collect(),
             metadata_index: metadata.applied_index,
-            problems: self.own_problems(),
+            problems: problems.map(|it| it.text()).collect(),
+            findings,
             is_stopping: self.is_stop_announced(),
             declines_leadership: self.declines_leadership(),
             status: request.group_ids.is_empty().then(|| self.own_status()),
@@ -206,7 +221,10 @@ impl Node {
         if applied != Ok(true) {
             return Err("this node has not caught up with the cluster's metadata".to_owned());
         }
-        self.refresh_view();
+        // A new view wakes all that watch it, and every scrape of the metrics gets here.
+        if self.shared_view().metadata_index < index {
+            self.refresh_view();
+        }
         let metadata = self.metadata();
         let target = metadata.metadata_target().voters;
         let is_in_sync = |(replica, node): &(&ReplicaId, &NodeId)| {
@@ -229,102 +247,13 @@ impl Node {
 
     /// Returns the nodes whose replicas of a partition are lost or superseded.
     pub fn nodes_with_lost_replicas(&self, partition: &PartitionView) -> Vec<NodeId> {
-        let metadata = self.metadata();
-        let lost = partition.replicas.iter();
-        let lost = lost.filter(|(id, node)| {
-            is_lost_or_superseded_by(&metadata, partition.assigned_to(*node), *id, *node)
-        });
-        lost.map(|(_, node)| *node).collect()
+        lost_replica_nodes(&self.metadata(), partition)
     }
 
     /// The former name of [`Node::nodes_with_lost_replicas`].
     #[deprecated(note = "renamed to `nodes_with_lost_replicas`")]
     pub fn given_up_on(&self, partition: &PartitionView) -> Vec<NodeId> {
         self.nodes_with_lost_replicas(partition)
-    }
-
-    /// Describes the Raft groups that would lack a quorum without `node`. Empty if the node can be
-    /// stopped safely.
-    pub async fn shutdown_blockers(&self, node: NodeId) -> Vec<String> {
-        self.shutdown_blockers_of(&[node], &format!("node {node}"), str::to_owned).await
-    }
-
-    /// The former name of [`Node::shutdown_blockers`].
-    #[deprecated(note = "renamed to `shutdown_blockers`")]
-    pub async fn needs_of(&self, node: NodeId) -> Vec<String> {
-        self.shutdown_blockers(node).await
-    }
-
-    /// Describes the Raft groups that would lack a quorum without all of `nodes`, which the text
-    /// calls `subject`. Each topic's name is mapped through `name`.
-    #[doc(hidden)]
-    pub async fn shutdown_blockers_of(
-        &self,
-        nodes: &[NodeId],
-        subject: &str,
-        name: impl Fn(&str) -> String,
-    ) -> Vec<String> {
-        let metadata = self.metadata();
-        let is_affected = |partition: &&PartitionView| {
-            nodes.iter().any(|it| partition.assigned_to(*it).is_some())
-        };
-        let affected = metadata.topics.partitions().filter(is_affected).map(|it| it.group);
-        let groups: BTreeSet<GroupId> = affected.chain([METADATA_GROUP]).collect();
-        let mut blocked = self.quorum_shortfalls(groups.into_iter().collect(), nodes).await;
-        if !blocked.is_empty() {
-            // While the cluster balances itself, some group is always changing its leader.
-            tokio::time::sleep(self.leader_settling_time()).await;
-            let groups = blocked.into_iter().map(|(group, _)| group).collect();
-            blocked = self.quorum_shortfalls(groups, nodes).await;
-        }
-        let describe = |(group, shortfall): &(GroupId, Option<String>)| {
-            let group = metadata.topics.locate(*group).map_or_else(
-                || "the metadata group".to_owned(),
-                |(topic, number, _)| format!("{}/{number}", name(&topic.name)),
-            );
-            match shortfall {
-                Some(why) => format!("{group} needs {subject}: {why}"),
-                None => format!("{group} has no leader"),
-            }
-        };
-        let mut lines: Vec<String> =
-            blocked.iter().take(BLOCKERS_LISTED_MAX).map(describe).collect();
-        if blocked.len() > lines.len() {
-            lines.push(format!("and {} more partitions", blocked.len() - lines.len()));
-        }
-        lines
-    }
-
-    /// Returns those of `groups` that would lack a quorum without `nodes`, each with its shortfall,
-    /// or with `None` if no leader reported it.
-    async fn quorum_shortfalls(
-        &self,
-        groups: Vec<GroupId>,
-        nodes: &[NodeId],
-    ) -> Vec<(GroupId, Option<String>)> {
-        let members = self.fetch_member_reports(groups.clone());
-        let (members, reports) = futures::join!(members, self.node_reports());
-        let metadata = self.metadata();
-        let check = |group: GroupId| {
-            let Some(report) = members.groups.get(&group) else { return Some((group, None)) };
-            let is_removed = |member: &GroupMember| {
-                nodes.contains(&member.node_id)
-                    || reports.has_failed(member.node_id)
-                    || reports.stopping.contains(&member.node_id)
-                    || is_lost_or_superseded(&metadata, group, member.replica_id, member.node_id)
-            };
-            if let Some(why) = quorum_shortfall(report, is_removed) {
-                return Some((group, Some(why)));
-            }
-            // The others may be in sync only through a leader that is about to stop.
-            let is_linked = |a: &GroupMember, b: &GroupMember| {
-                !is_removed(a) && !is_removed(b) && !reports.is_severed(a.node_id, b.node_id)
-            };
-            let could_lead = |it| quorum_shortfall(report, |other| !is_linked(it, other)).is_none();
-            let why = "the link between its other replicas is broken";
-            (!report.members.iter().any(could_lead)).then(|| (group, Some(why.to_owned())))
-        };
-        groups.into_iter().filter_map(check).collect()
     }
 
     /// Fetches the members of `groups` from every live node that leads any of them.
@@ -381,7 +310,7 @@ impl Node {
     async fn fetch_members(&self, group: GroupId) -> Result<(GroupMembers, u64), String> {
         let no_leader = || "the group has no leader".to_owned();
         let request =
-            GetMembersRequest { group_ids: vec![group], wants_proof: true, wants_loads: false };
+            GetMembersRequest { group_ids: vec![group], wants_proof: true, ..Default::default() };
         let view = self.shared_view();
         let leader = match group {
             METADATA_GROUP => self.metadata_leader(),
@@ -486,12 +415,6 @@ pub(crate) fn quorum_shortfall(
             format_list(nodes)
         ),
     })
-}
-
-/// Formats node ids as a comma-separated list.
-pub(crate) fn format_list(nodes: &[NodeId]) -> String {
-    let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-    ids.join(", ")
 }
 
 #[cfg(test)]

@@ -35,6 +35,10 @@ impl Metadata {
             "{before:?} to {after:?}"
         );
         assert!(self.removed_nodes.iter().all(|node| !self.nodes.contains_key(node)));
+        for node in self.replaced_nodes.keys() {
+            assert!(!self.nodes.contains_key(node) && !self.removed_nodes.contains(node));
+            assert_eq!(self.topics.partition_counts(*node).replicas, 0, "node {node}");
+        }
         let mut issued = BTreeSet::new();
         for partition in self.topics.partitions().take(CHECKED_PARTITIONS_MAX) {
             assert!(partition.group < self.next_group_id, "{partition:?}");

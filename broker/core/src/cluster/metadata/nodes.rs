@@ -19,7 +19,10 @@ use crate::cluster::{NodeId, ReplicaId, ReplicationRates};
 /// The feature level from which the addresses of removed nodes are kept.
 const REMOVED_ADDRESSES_LEVEL: u32 = 4;
 
-/// Maximum number of nodes in a cluster.
+/// The feature level from which a dead node can stop being a member without being removed.
+pub(crate) const REPLACED_LEVEL: u32 = 9;
+
+/// Maximum number of members. As many replaced nodes may return.
 const NODES_MAX: usize = 1_000;
 
 /// The metadata group's target configuration: replica ids with their nodes.
@@ -69,6 +72,7 @@ impl Metadata {
             rack: &it.rack,
             is_voter: false,
             is_available: true,
+            is_obsolete: false,
         });
         let voters = choose_voters(&candidates.collect::<Vec<_>>());
         if voters != self.metadata_voters().collect() {
@@ -121,12 +125,20 @@ impl Metadata {
             return was_removed(started.node_id);
         }
         let level = self.check_level(started.node_id, &started.version, started.feature_level);
+        if let Some(replaced) = self.replaced_nodes.get(&started.node_id) {
+            if replaced.incarnation != started.incarnation {
+                return other_directory(started.node_id);
+            }
+            if let Err(rejection) = level.clone().and_then(|()| self.check_capacity()) {
+                return rejection;
+            }
+            self.reinstate(started.node_id);
+        }
         let Some(node) = self.nodes.get_mut(&started.node_id) else {
             return no_such_node(started.node_id);
         };
         if node.incarnation != started.incarnation {
-            let message = format!("node {} is registered with another data directory", node.id);
-            return rejected("FOREIGN_NODE", &message);
+            return other_directory(node.id);
         }
         if started.boot_counter < node.boot_counter {
             let message = format!(
@@ -177,12 +189,10 @@ impl Metadata {
             return rejection;
         }
         let is_lost = match self.nodes.get(&id) {
-            None if self.nodes.len() >= NODES_MAX => {
-                let message =
-                    format!("the cluster has {NODES_MAX} nodes, and more are not supported");
-                return rejected("INVALID_ARGUMENT", &message);
-            }
-            None => false,
+            None => match self.check_capacity() {
+                Ok(()) => false,
+                Err(rejection) => return rejection,
+            },
             Some(known) if known.awaits_directory => true,
             Some(_) => {
                 let message = format!(
@@ -192,6 +202,8 @@ impl Metadata {
                 return rejected("FOREIGN_NODE", &message);
             }
         };
+        // A replaced node held nothing, so any directory may take its ID.
+        self.replaced_nodes.remove(&id);
         let node = self.new_node(id, member);
         self.nodes.insert(id, node);
         if is_lost {
@@ -202,8 +214,44 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
+    fn check_capacity(&self) -> Result<(), MetadataOutcome> {
+        let message = || format!("the cluster has {NODES_MAX} nodes, and more are not supported");
+        match self.nodes.len() < NODES_MAX {
+            true => Ok(()),
+            false => Err(rejected("INVALID_ARGUMENT", &message())),
+        }
+    }
+
+    /// Ends the membership of a dead node that has neither replicas nor a vote.
+    pub(super) fn mark_replaced(&mut self, id: NodeId) -> MetadataOutcome {
+        if self.has_replicas_on(id) || self.metadata_voters().any(|voter| voter == id) {
+            return rejected(
+                "INVALID_ARGUMENT",
+                &format!("the cluster still depends on node {id}"),
+            );
+        }
+        if self.nodes.get(&id).is_some_and(|node| !node.is_draining) {
+            self.balance.forget_node(id);
+            self.replaced_nodes.extend(self.nodes.remove(&id).map(|node| (id, node)));
+        }
+        let oldest = self.replaced_nodes.keys().next().copied();
+        if let Some(oldest) = oldest.filter(|_| self.replaced_nodes.len() > NODES_MAX) {
+            self.remove_node(oldest);
+        }
+        MetadataOutcome::default()
+    }
+
+    /// Makes a replaced node a member again. The metadata group has removed its replica, and never
+    /// takes one back. Its directory may even be an old copy, because none of its replicas counts.
+    fn reinstate(&mut self, id: NodeId) {
+        let Some(mut node) = self.replaced_nodes.remove(&id) else { return };
+        (node.metadata_replica_id, node.boot_counter) = (self.next_replica_id, 0);
+        self.next_replica_id += 1;
+        self.nodes.insert(id, node);
+    }
+
     pub(super) fn next_node_id(&self) -> NodeId {
-        let known = self.nodes.keys().chain(&self.removed_nodes);
+        let known = self.nodes.keys().chain(self.replaced_nodes.keys()).chain(&self.removed_nodes);
         known.copied().max().unwrap_or(0).saturating_add(1).max(self.node_id_floor)
     }
 
@@ -239,8 +287,7 @@ impl Metadata {
             return no_such_node(lost.node_id);
         };
         if node.incarnation != lost.incarnation {
-            let message = format!("node {} is registered with another data directory", node.id);
-            return rejected("FOREIGN_NODE", &message);
+            return other_directory(node.id);
         }
         // If the ids differ, the replica was already replaced and this is a retry.
         if node.metadata_replica_id == lost.replica_id {
@@ -275,6 +322,9 @@ impl Metadata {
         if self.removed_nodes.contains(&id) {
             return was_removed(id);
         }
+        if self.replaced_nodes.contains_key(&id) {
+            return MetadataOutcome::default();
+        }
         let Some(node) = self.nodes.get_mut(&id) else {
             let message = format!(
                 "node {id} was never in the cluster. A new node joins automatically: start it with an empty data directory and \
@@ -292,6 +342,10 @@ impl Metadata {
     pub(super) fn drain_node(&mut self, id: NodeId) -> MetadataOutcome {
         if self.removed_nodes.contains(&id) {
             // A retry.
+            return MetadataOutcome::default();
+        }
+        if self.replaced_nodes.contains_key(&id) {
+            self.remove_node(id);
             return MetadataOutcome::default();
         }
         if self.active_nodes().all(|node| node.id == id) {
@@ -319,6 +373,18 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
+    /// Forgets a member or a replaced node for good.
+    fn remove_node(&mut self, id: NodeId) {
+        let removed = self.nodes.remove(&id).or_else(|| self.replaced_nodes.remove(&id));
+        self.removed_nodes.insert(id);
+        self.replication_rates.remove_node(id);
+        self.balance.forget_node(id);
+        // Nodes at a lower level would drop the address, and their snapshots would differ.
+        if self.feature_level >= REMOVED_ADDRESSES_LEVEL {
+            self.removed_addresses.extend(removed.map(|node| (id, node.internal_address)));
+        }
+    }
+
     pub(super) fn retire_node(&mut self, id: NodeId) -> MetadataOutcome {
         if self.removed_nodes.contains(&id) {
             return MetadataOutcome::default();
@@ -328,14 +394,7 @@ impl Metadata {
         }
         match self.nodes.get(&id) {
             Some(node) if node.is_draining => {
-                let removed = self.nodes.remove(&id);
-                self.removed_nodes.insert(id);
-                self.replication_rates.remove_node(id);
-                self.balance.forget_node(id);
-                // Nodes at a lower level would drop the address, and their snapshots would differ.
-                if self.feature_level >= REMOVED_ADDRESSES_LEVEL {
-                    self.removed_addresses.extend(removed.map(|node| (id, node.internal_address)));
-                }
+                self.remove_node(id);
                 MetadataOutcome::default()
             }
             Some(_) => rejected("INVALID_ARGUMENT", &format!("node {id} is not draining")),
@@ -366,6 +425,10 @@ pub fn removed_message(id: NodeId) -> String {
 /// Builds the rejection for a node that was removed from the cluster.
 pub fn was_removed(id: NodeId) -> MetadataOutcome {
     rejected("NODE_REMOVED", &removed_message(id))
+}
+
+fn other_directory(id: NodeId) -> MetadataOutcome {
+    rejected("FOREIGN_NODE", &format!("node {id} is registered with another data directory"))
 }
 
 pub(super) fn no_such_node(id: NodeId) -> MetadataOutcome {

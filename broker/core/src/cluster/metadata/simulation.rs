@@ -162,7 +162,8 @@ impl Clients {
                 let retired = free.first().or(held.first());
                 retired.map(|node| Command::RetireNode(RetireNode { node_id: node.id }))
             }
-            80..82 => Some(Command::AdmitNode(AdmitNode { node_id })),
+            80 => Some(Command::MarkReplaced(node_id)),
+            81 => Some(Command::AdmitNode(AdmitNode { node_id })),
             82..84 => Some(Command::ReplaceMetadataReplica(ReplaceMetadataReplica {
                 node_id,
                 incarnation: node.incarnation.clone(),
@@ -394,7 +395,7 @@ impl Subject for Clients {
             Command::NodeStarted(_) => "nodes started",
             Command::JoinNode(_) => "nodes joined",
             Command::DrainNode(_) => "nodes drained",
-            Command::RetireNode(_) => "nodes retired",
+            Command::RetireNode(_) | Command::MarkReplaced(_) => "nodes retired",
             Command::AdmitNode(_) => "nodes admitted",
             Command::ReplaceMetadataReplica(_) => "metadata replicas replaced",
             Command::GrantLease(_) => "service instances registered",

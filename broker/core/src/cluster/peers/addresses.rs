@@ -114,6 +114,9 @@ impl AddressBook {
                 // A node that is absent from newer metadata has left.
                 None if *index > 0 && *index <= metadata.applied_index => {}
                 None if metadata.removed_nodes.contains(id) => {}
+                // A node that returns gets a newer replica.
+                None if (metadata.replaced_nodes.get(id))
+                    .is_some_and(|it| it.metadata_replica_id >= image.metadata_replica_id) => {}
                 None => _ = nodes.insert(*id, image.clone()),
             }
         }

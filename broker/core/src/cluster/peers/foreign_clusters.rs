@@ -59,6 +59,8 @@ impl Node {
         let metadata = self.metadata();
         let config = &self.inner.config;
         let former = metadata.removed_addresses.values().rev().take(REMOVED_NODES_MAX);
+        let replaced = metadata.replaced_nodes.values().rev().take(REMOVED_NODES_MAX);
+        let former = former.chain(replaced.map(|node| &node.internal_address));
         let mut former: BTreeSet<String> = former.chain(&config.seeds).cloned().collect();
         former.remove(&config.internal_advertise);
         for node in metadata.nodes.values() {

@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_wire::internal::{FoundingMember, GetFoundingStateRequest, GetFoundingStateResponse};
+use highwater_wire::internal::{FoundingMember, GetFoundingStateRequest};
 
 use crate::backoff::Backoff;
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
+use crate::cluster::peer::PeerState;
 
 /// The backoff between searches. A restart with unchanged addresses usually reconnects before the
 /// first search.
@@ -17,7 +18,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from
 const QUERIED_MAX: usize = 16;
 
 /// An address and the result of querying it.
-pub(crate) type SearchResult = (String, Result<GetFoundingStateResponse, PeerError>);
+pub(crate) type SearchResult = (String, Result<PeerState, PeerError>);
 
 impl Node {
     /// Searches whenever the node is not caught up or has lost the metadata leader, until it stops.
@@ -49,7 +50,8 @@ impl Node {
     pub(crate) async fn search(&self, round: usize) -> Vec<SearchResult> {
         let config = &self.inner.config;
         let mut addresses = config.seeds.clone();
-        let known: Vec<String> = self.other_nodes().into_values().collect();
+        let peers = self.inner.membership.bootstrapper.peers.iter().cloned();
+        let known: Vec<String> = self.other_nodes().into_values().chain(peers).collect();
         let from = round.wrapping_mul(QUERIED_MAX) % known.len().max(1);
         addresses
             .extend(known.iter().cycle().skip(from).take(known.len().min(QUERIED_MAX)).cloned());
@@ -76,6 +78,11 @@ impl Node {
         results
     }
 
+    /// Asks who runs at an address. The call has its name from its first use, in founding.
+    pub(crate) async fn identify_peer(&self, address: &str) -> Result<PeerState, PeerError> {
+        self.inner.deps.calls.get_founding_state(address, GetFoundingStateRequest::default()).await
+    }
+
     /// Builds a state request that also announces this node's address.
     pub(crate) fn state_request(&self) -> GetFoundingStateRequest {
         GetFoundingStateRequest {
@@ -88,7 +95,7 @@ impl Node {
 
     /// Adopts the fences and addresses in a response, and checks what it knows of this node's
     /// directory, if it comes from this cluster.
-    pub(crate) fn merge_peer_state(&self, response: &GetFoundingStateResponse) {
+    pub(crate) fn merge_peer_state(&self, response: &PeerState) {
         if response.cluster_id == self.inner.membership.cluster_id() {
             let runs = &self.inner.runs;
             response.caller_run.iter().for_each(|remembered| runs.check(remembered));

@@ -1,14 +1,15 @@
 //! Keeps the latest status of each node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use highwater_wire::internal::NodeStatus;
 use parking_lot::Mutex;
 
+use super::stability::Stability;
 use crate::cluster::NodeId;
+use crate::replica::SetAsideSizes;
 
 #[derive(Default)]
 pub(crate) struct StatusBoard {
@@ -16,8 +17,12 @@ pub(crate) struct StatusBoard {
     pub(super) measured: Mutex<NodeStatus>,
     pub(super) is_disk_stalled: AtomicBool,
     pub(super) received: Mutex<BTreeMap<NodeId, Arc<NodeStatus>>>,
-    /// The last monotonic time at which a node had been silent for long enough to be replaced.
-    pub(super) overdue_at: Mutex<BTreeMap<NodeId, Duration>>,
+    pub(crate) stability: Mutex<Stability>,
+    pub(crate) set_aside: Mutex<SetAsideSizes>,
+    /// Whether this run has founded the cluster. Founders are equal, so none is on probation.
+    pub(crate) has_founded: AtomicBool,
+    pub(super) lacks_store: AtomicBool,
+    pub(super) used_listeners: Mutex<BTreeSet<String>>,
 }
 
 impl StatusBoard {

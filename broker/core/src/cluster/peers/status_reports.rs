@@ -1,16 +1,22 @@
 //! Measures this node's condition, and exchanges it with the other nodes (ADR 116).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use highwater_storage::StorageError;
 use highwater_wire::internal::{NodeStatus, PeerBatch, SilentPeer};
 
 use super::statuses::NodeStatuses;
-use crate::cluster::NodeId;
+use crate::cluster::health::own::cannot_create_replicas;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::node::Node;
+use crate::cluster::placement::arriving;
+use crate::cluster::{GroupId, NodeId};
+use crate::findings::Kind;
 use crate::open_files;
+use crate::replica::ReplicaError;
 
 /// Interval between checks for a change that the other nodes should know at once.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -19,6 +25,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const STALLED_CHECKS: u32 = 40;
 /// Interval between measurements of the disk's space.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+/// The most stalled moves in a status.
+const STALLED_MOVES_MAX: usize = 100;
 
 impl Node {
     pub(crate) fn node_statuses(&self) -> NodeStatuses {
@@ -60,17 +68,57 @@ impl Node {
         }
     }
 
-    /// Returns the time since a node was last silent for long enough to be replaced.
-    pub(crate) fn time_since_overdue(&self, node: NodeId) -> Option<Duration> {
-        let at = self.inner.statuses.overdue_at.lock().get(&node).copied()?;
-        Some(self.inner.deps.clock.monotonic().saturating_sub(at))
+    /// Records that a client has connected to a Kafka listener, which every leader then needs.
+    #[doc(hidden)]
+    pub fn record_listener_use(&self, listener: &str) {
+        let mut used = self.inner.statuses.used_listeners.lock();
+        if !used.contains(listener) {
+            used.insert(listener.to_owned());
+        }
     }
 
-    fn record_overdue(&self, silent: &[SilentPeer]) {
-        let (now, policy) = (self.inner.deps.clock.monotonic(), self.inner.balance_policy);
-        let overdue =
-            silent.iter().filter(|it| Duration::from_millis(it.silent_ms) >= policy.replace_after);
-        self.inner.statuses.overdue_at.lock().extend(overdue.map(|it| (it.node_id, now)));
+    /// Records whether this node's settings keep it from using the cluster's object store.
+    #[doc(hidden)]
+    pub fn set_lacks_store(&self, lacks_store: bool) {
+        self.inner.statuses.lacks_store.store(lacks_store, Ordering::Relaxed);
+    }
+
+    /// Keeps new replicas away from this node, until it can create one again.
+    pub(crate) fn record_creation_failure(&self, error: &ReplicaError) {
+        // A full disk has a finding of its own.
+        if matches!(error, ReplicaError::Storage(it @ StorageError::Io { .. }) if !it.is_disk_full())
+        {
+            let finding = cannot_create_replicas(self.id(), error);
+            self.inner.deps.metrics.findings().set(Kind::CannotCreateReplicas, [finding]);
+        }
+    }
+
+    /// Blocks.
+    fn recheck_creation(&self) {
+        let board = self.inner.deps.metrics.findings();
+        if board.has(Kind::CannotCreateReplicas)
+            && !self.inner.replicas.out_of_service().values().any(|it| it.is_transient)
+            && self.engine().probe_creation().is_ok()
+        {
+            board.set(Kind::CannotCreateReplicas, []);
+        }
+    }
+
+    /// Returns the moves that this node leads and that have stalled, and the errors of the replicas
+    /// that it is receiving.
+    fn stalled_moves(&self) -> BTreeMap<GroupId, String> {
+        let metadata = self.metadata();
+        let mut stalled = self.inner.moves.stalled(self.inner.deps.clock.monotonic());
+        let moving = metadata.topics.moving().filter_map(|group| metadata.topics.partition(group));
+        let received = moving.filter(|it| arriving(it).any(|node| node == self.id()));
+        let failure = |group| Some((group, self.inner.replicas.failure(group)?));
+        stalled.extend(received.filter_map(|it| failure(it.group)));
+        stalled.into_iter().take(STALLED_MOVES_MAX).collect()
+    }
+
+    /// Sends this node's status to all others.
+    pub(crate) fn broadcast_status(&self, status: NodeStatus) {
+        self.broadcast(&PeerBatch { status: Some(Box::new(status)), ..PeerBatch::default() });
     }
 
     pub(crate) fn own_status(&self) -> NodeStatus {
@@ -80,8 +128,17 @@ impl Node {
             let silent_ms = u64::try_from(silence.duration.as_millis()).unwrap_or(u64::MAX);
             SilentPeer { node_id, silent_ms, is_since_start: silence.is_since_start }
         });
-        let measured = self.inner.statuses.measured.lock().clone();
+        let board = &self.inner.statuses;
+        let measured = board.measured.lock().clone();
+        let uptime_ms = u64::try_from(self.inner.peers.uptime().as_millis()).ok();
         NodeStatus {
+            uptime_ms: uptime_ms.filter(|_| !board.has_founded.load(Ordering::Relaxed)),
+            boot_counter: self.inner.runs.report().boot_counter,
+            is_stopping: self.is_stop_announced(),
+            cannot_create_replicas: (self.inner.deps.metrics.findings())
+                .has(Kind::CannotCreateReplicas),
+            lacks_store: board.lacks_store.load(Ordering::Relaxed),
+            used_listeners: board.used_listeners.lock().iter().cloned().collect(),
             silent: silent.collect(),
             relayed_node_ids: self.inner.deps.streams.relayed_peers(),
             is_disk_stalled: self.is_disk_stalled(self.id()),
@@ -94,6 +151,7 @@ impl Node {
     pub(crate) fn measure_capacity(&self) {
         let (disk, dir) = (&self.inner.deps.disk, &self.inner.config.data_dir);
         let (space, is_disk_full) = self.disk();
+        let stalled_moves = self.stalled_moves();
         let reserved_bytes = disk.reserved_bytes(dir).unwrap_or(0);
         *self.inner.statuses.measured.lock() = NodeStatus {
             disk_capacity_bytes: space
@@ -101,8 +159,15 @@ impl Node {
             disk_free_bytes: space.map_or(0, |it| it.free_bytes),
             replicas_max: open_files::replicas_max(self.file_demand_with(0)),
             is_disk_full,
+            stalled_moves,
             ..NodeStatus::default()
         };
+    }
+
+    /// Blocks.
+    pub(crate) fn measure_set_aside(&self) {
+        let known = self.inner.statuses.set_aside.lock().clone();
+        *self.inner.statuses.set_aside.lock() = self.engine().measure_set_aside(&known);
     }
 
     /// Keeps this node's status current until it stops.
@@ -112,7 +177,12 @@ impl Node {
             loop {
                 tokio::time::sleep(MEASURE_INTERVAL).await;
                 let node = self.clone();
-                _ = self.inner.deps.tasks.run_blocking(move || node.measure_capacity()).await;
+                let measure = move || {
+                    node.measure_capacity();
+                    node.measure_set_aside();
+                    node.recheck_creation();
+                };
+                _ = self.inner.deps.tasks.run_blocking(measure).await;
             }
         };
         tokio::select! {
@@ -124,7 +194,7 @@ impl Node {
 
     async fn report_changes(&self) {
         let mut syncs: Vec<_> = self.engine().running_syncs().map(|sync| (sync, 0)).collect();
-        let mut reported = Default::default();
+        let mut reported = NodeStatus::default();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             for ((sync, checks), now) in syncs.iter_mut().zip(self.engine().running_syncs()) {
@@ -132,20 +202,17 @@ impl Node {
                 *sync = now;
             }
             self.set_disk_stalled(syncs.iter().any(|(_, checks)| *checks >= STALLED_CHECKS));
-            let status = self.own_status();
-            self.record_overdue(&status.silent);
-            let silent: Vec<NodeId> = status.silent.iter().map(|peer| peer.node_id).collect();
-            let condition = (
-                silent,
-                status.relayed_node_ids.clone(),
-                status.is_disk_full,
-                status.is_disk_stalled,
-            );
+            let (statuses, now) = (self.node_statuses(), self.inner.deps.clock.monotonic());
+            let policy = &self.inner.balance_policy;
+            self.inner.statuses.stability.lock().observe(&self.metadata(), &statuses, policy, now);
+            self.inner.deps.metrics.findings().advance(now);
+            let status = &*statuses.by_node[&self.id()];
+            // These change all the time, and travel with the periodic announcement.
+            let mut condition =
+                NodeStatus { uptime_ms: None, disk_free_bytes: 0, ..status.clone() };
+            condition.silent.iter_mut().for_each(|peer| peer.silent_ms = 0);
             if condition != reported {
-                self.broadcast(&PeerBatch {
-                    status: Some(Box::new(status)),
-                    ..PeerBatch::default()
-                });
+                self.broadcast_status(status.clone());
                 reported = condition;
             }
         }

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use highwater_wire::internal::{NodeStatus, SilentPeer};
 
-use crate::cluster::NodeId;
-use crate::cluster::membership::majority::format_list;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::planner::{Disk, NodeFacts};
+use crate::cluster::{GroupId, NodeId};
+use crate::findings::{Finding, Kind, Step, format_list};
 
+/// Begins the name of a Kafka listener.
+pub const KAFKA_PREFIX: &str = "kafka:";
 /// A link is reported as broken after this much silence. Nodes that start connect sooner.
 pub(crate) const BROKEN_AFTER_MS: u64 = 5_000;
 
@@ -29,6 +31,7 @@ pub(crate) struct Connectivity {
     /// Whether this node exchanges messages with a majority of the members, counting itself. If it
     /// does not, the other fields describe only its side of the network.
     pub(crate) has_majority: bool,
+    pub(crate) running: Vec<NodeId>,
     /// The members from which no reporting node receives messages.
     pub(crate) down: Vec<NodeId>,
     /// The running members whose links to most other running ones are broken.
@@ -60,32 +63,42 @@ impl Connectivity {
         self.broken_links.get(&link(a, b)) == Some(&Detour::None)
     }
 
-    /// Describes each node that is cut off, and then each other broken link.
-    pub(crate) fn problems(&self) -> Vec<String> {
+    /// Whether two running nodes would still exchange messages without the `stopped` ones.
+    pub(crate) fn stays_linked(&self, a: NodeId, b: NodeId, stopped: &[NodeId]) -> bool {
+        let is_direct = |one, other| !self.broken_links.contains_key(&link(one, other));
+        let mut relays =
+            self.running.iter().filter(|it| ![a, b].contains(it) && !stopped.contains(it));
+        is_direct(a, b)
+            || (!self.is_severed(a, b) && relays.any(|it| is_direct(a, *it) && is_direct(*it, b)))
+    }
+
+    /// Reports each node that is cut off, and then each other broken link.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
         let nodes = self.cut_off.iter().map(|&node| {
             let links = self.broken_links.iter().filter(|((a, b), _)| *a == node || *b == node);
             let peers: Vec<NodeId> =
                 links.clone().map(|(&(a, b), _)| if a == node { b } else { a }).collect();
             let peers = format_list(&peers);
-            if links.into_iter().all(|(_, detour)| *detour == Detour::Relayed) {
-                format!(
+            let cause = match links.into_iter().all(|(_, detour)| *detour == Detour::Relayed) {
+                true => format!(
                     "node {node} is cut off from nodes {peers}, and their traffic goes through \
-                     another node: check its network"
-                )
-            } else {
-                format!(
-                    "node {node} is running, but is cut off from nodes {peers}: check its network"
-                )
-            }
+                     another node"
+                ),
+                false => format!("node {node} is running, but is cut off from nodes {peers}"),
+            };
+            let finding = Kind::NodeCutOff.of_node(node, cause).advise("check its network");
+            finding.remedy([Step::RepairNetwork(node)])
         });
         let is_summarized = |(a, b): &Link| self.cut_off.contains(a) || self.cut_off.contains(b);
         let links = self.broken_links.iter().filter(|(link, _)| !is_summarized(link));
-        let links = links.map(|((a, b), detour)| {
+        let links = links.map(|(&(a, b), detour)| {
             let effect = match detour {
                 Detour::None => "although both are running",
                 Detour::Relayed => "and their traffic goes through another node",
             };
-            format!("the link between nodes {a} and {b} is broken, {effect}: check the network")
+            let cause = format!("the link between nodes {a} and {b} is broken, {effect}");
+            let finding = Kind::LinkBroken.of_cluster(cause).advise("check the network");
+            finding.remedy([Step::RepairNetwork(a), Step::RepairNetwork(b)])
         });
         nodes.chain(links).collect()
     }
@@ -165,6 +178,7 @@ impl NodeStatuses {
             has_majority: reached.count() > members.len() / 2,
             down: down.into_iter().collect(),
             cut_off: find_cut_off(running.len(), broken_links.keys().copied().collect()),
+            running: running.into_iter().collect(),
             broken_links,
         }
     }
@@ -177,6 +191,53 @@ impl NodeStatuses {
     /// Whether `listener` has reported that it receives nothing from `node`.
     pub(crate) fn is_silent_to(&self, listener: NodeId, node: NodeId) -> bool {
         self.silence(listener, node).is_some()
+    }
+
+    /// Returns for how long this node has received nothing from `node`.
+    pub(crate) fn silence_of(&self, node: NodeId) -> Option<Duration> {
+        self.silence(self.own, node).map(|peer| Duration::from_millis(peer.silent_ms))
+    }
+
+    /// Whether `listener` has long received nothing from this node, although this node hears it.
+    pub(crate) fn is_mute_to(&self, listener: NodeId) -> bool {
+        let silence =
+            self.silence(listener, self.own).filter(|_| self.silence_of(listener).is_none());
+        silence.is_some_and(|peer| peer.silent_ms >= BROKEN_AFTER_MS)
+    }
+
+    pub(crate) fn has_relayed_links(&self) -> bool {
+        self.by_node.values().any(|status| !status.relayed_node_ids.is_empty())
+    }
+
+    /// Returns the moves that their leaders report as stalled, each with its last error.
+    pub(crate) fn stalled_moves(&self, metadata: &Metadata) -> BTreeMap<GroupId, String> {
+        let mut stalled = BTreeMap::new();
+        for (reporter, status) in &self.by_node {
+            for (group, own_error) in &status.stalled_moves {
+                let Some(partition) = metadata.topics.partition(*group) else { continue };
+                let receivers =
+                    || partition.target.iter().filter(|it| !partition.replicas.contains(it));
+                if receivers().all(|(_, node)| node != reporter) {
+                    let error_on = |node| self.by_node.get(node)?.stalled_moves.get(group);
+                    let error = receivers().find_map(|(_, node)| error_on(node));
+                    stalled.insert(*group, error.unwrap_or(own_error).clone());
+                }
+            }
+        }
+        stalled
+    }
+
+    /// Returns the Kafka listeners that a leader needs, because a Kafka client reaches no other
+    /// replica: those that clients use, and those that most nodes have.
+    fn needed_listeners<'a>(&self, metadata: &'a Metadata) -> Vec<&'a String> {
+        let mut counts: BTreeMap<&String, usize> = BTreeMap::new();
+        let listeners = metadata.nodes.values().flat_map(|node| &node.listeners);
+        for listener in listeners.filter(|it| it.name.starts_with(KAFKA_PREFIX)) {
+            *counts.entry(&listener.name).or_default() += 1;
+        }
+        let is_used = |name| self.by_node.values().any(|it| it.used_listeners.contains(name));
+        counts.retain(|name, count| 2 * *count > metadata.nodes.len() || is_used(*name));
+        counts.into_keys().collect()
     }
 
     fn silence(&self, listener: NodeId, node: NodeId) -> Option<&SilentPeer> {
@@ -196,7 +257,12 @@ impl NodeStatuses {
 
     /// Describes every member for the planner.
     pub(crate) fn facts(&self, metadata: &Metadata, now_ms: i64) -> Vec<NodeFacts> {
+        let (listeners, is_reporting) =
+            (self.needed_listeners(metadata), metadata.feature_level >= BALANCE_LEVEL);
+        let has_store = metadata.tiering.topics().next().is_some()
+            && self.by_node.values().any(|status| !status.lacks_store);
         let facts = metadata.nodes.values().map(|node| {
+            let is_missing = |name: &&&String| node.listeners.iter().all(|it| it.name != ***name);
             let status = self.by_node.get(&node.id);
             let disk = status.filter(|it| it.disk_capacity_bytes > 0).map(|it| Disk {
                 capacity_bytes: it.disk_capacity_bytes,
@@ -209,11 +275,15 @@ impl NodeStatuses {
                 is_leaving: node.is_draining,
                 is_in_maintenance: metadata.balance.maintenance_until_ms(node.id, now_ms).is_some(),
                 is_impaired: status.is_some_and(|it| it.is_disk_full || it.is_disk_stalled),
-                is_unmeasured: status.is_none() && metadata.feature_level >= BALANCE_LEVEL,
-                has_just_returned: false,
+                is_unmeasured: status.is_none() && is_reporting,
+                has_unknown_space: status.is_some() && disk.is_none(),
+                cannot_create_replicas: status.is_some_and(|it| it.cannot_create_replicas),
+                missing_listener: listeners.iter().find(is_missing).map(|name| (*name).clone()),
+                lacks_store: has_store && status.is_some_and(|it| it.lacks_store),
                 disk,
                 move_bytes_per_s: status.map(|it| it.move_bytes_per_s),
                 replicas_max: status.and_then(|it| usize::try_from(it.replicas_max).ok()),
+                ..NodeFacts::default()
             }
         });
         facts.collect()
@@ -223,6 +293,12 @@ impl NodeStatuses {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Connectivity {
+        fn texts(&self) -> Vec<String> {
+            self.findings().iter().map(|it| it.message.text()).collect()
+        }
+    }
 
     /// A network in which each `(from, to)` of `lost` has delivered nothing for `silent_ms`.
     struct Network {
@@ -276,12 +352,9 @@ mod tests {
             assert!(merged.down.is_empty() && merged.is_severed(5, 2));
             let line = "the link between nodes 2 and 5 is broken, although both are running: \
                         check the network";
-            assert_eq!(merged.problems(), [line]);
+            assert_eq!(merged.texts(), [line]);
             network.silent_ms = BROKEN_AFTER_MS - 1;
-            assert_eq!(
-                network.agreed(&[]),
-                Connectivity { has_majority: true, ..Default::default() }
-            );
+            assert_eq!(network.agreed(&[]).texts(), [""; 0]);
         }
     }
 
@@ -291,16 +364,25 @@ mod tests {
         network.relayed = vec![(3, 1), (3, 4)];
         let merged = network.agreed(&[4]);
         assert_eq!(merged.broken_links, [((1, 3), Detour::Relayed)].into());
-        assert!(!merged.is_severed(1, 3) && merged.problems()[0].contains("through another node"));
+        assert!(!merged.is_severed(1, 3) && merged.texts()[0].contains("through another node"));
+    }
+
+    #[test]
+    fn relayed_link_needs_a_relay_that_stays() {
+        let mut network = Network::new(4, |_, _| false);
+        network.relayed = vec![(1, 2), (1, 4)];
+        let merged = network.agreed(&[]);
+        assert!(merged.stays_linked(1, 2, &[4]) && merged.stays_linked(2, 4, &[3]));
+        assert!(!merged.stays_linked(1, 2, &[3]));
     }
 
     #[test]
     fn node_is_down_only_if_no_node_receives_from_it() {
         let mute = Network::new(5, |from, _| from == 3).agreed(&[3]);
-        assert_eq!((mute.problems().len(), mute.down), (0, vec![3]));
+        assert_eq!((mute.texts().len(), mute.down), (0, vec![3]));
         let deaf = Network::new(5, |_, to| to == 3).agreed(&[3]);
         let line = "node 3 is running, but is cut off from nodes 1, 2, 4, 5: check its network";
-        assert_eq!((deaf.problems(), deaf.down), (vec![line.to_owned()], vec![]));
+        assert_eq!((deaf.texts(), deaf.down), (vec![line.to_owned()], vec![]));
         let one_link = Network::new(5, |from, to| from != 1 && to != 1 && (from == 3 || to == 3));
         let one_link = one_link.agreed(&[3]);
         assert_eq!((one_link.cut_off, one_link.down), (vec![3], vec![]));
@@ -319,7 +401,7 @@ mod tests {
         let mut statuses = network.statuses_at(1);
         let silent = vec![SilentPeer { node_id: 2, silent_ms: 100, is_since_start: true }];
         statuses.by_node.insert(3, Arc::new(NodeStatus { silent, ..NodeStatus::default() }));
-        assert_eq!(statuses.connectivity(&network.members).problems(), [""; 0]);
+        assert_eq!(statuses.connectivity(&network.members).texts(), [""; 0]);
     }
 
     #[test]
@@ -330,7 +412,12 @@ mod tests {
         let merged = statuses.connectivity(&network.members);
         assert_eq!(
             merged,
-            Connectivity { has_majority: true, down: vec![3], ..Default::default() }
+            Connectivity {
+                has_majority: true,
+                running: vec![1, 2],
+                down: vec![3],
+                ..Default::default()
+            }
         );
     }
 }

@@ -17,6 +17,7 @@ use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::{METADATA_GROUP, NodeId, PartitionView};
 use crate::error::BrokerError;
+use crate::findings::Kind;
 
 /// Maximum number of moves that one rebalance starts. A later one continues with the rest.
 const MOVES_PER_CALL_MAX: usize = 10_000;
@@ -47,6 +48,18 @@ impl Node {
     #[doc(hidden)]
     pub async fn balance_report(&self) -> Result<Arc<BalanceReport>, BrokerError> {
         self.shared_member_view()?;
+        let state = self.cluster_state();
+        if 2 * state.nodes.iter().filter(|it| it.is_up()).count() <= state.nodes.len()
+            && !state.is_up(self.metadata_leader())
+        {
+            // A plan would take the other nodes for dead, and suggest removing them.
+            let mut response = v1::GetBalanceResponse::default();
+            response.is_on = state.metadata.balance.is_on;
+            let cause = format!("node {}, which responded, reaches no majority", self.id());
+            let obstacle =
+                Kind::NoMajority.of_cluster(cause).advise("see 'broker-cli cluster health'");
+            return Ok(Arc::new(BalanceReport { response, obstacles: vec![obstacle] }));
+        }
         let (clock, mut cache) = (&self.inner.deps.clock, self.inner.balance_report.lock().await);
         let premises = self.cluster_state().premises();
         let is_usable =
@@ -205,6 +218,13 @@ impl Node {
                 state.metadata.balance.maintenance_until_ms(node.id, state.now_ms);
             condition
         });
-        conditions.collect()
+        let replaced = state.metadata.replaced_nodes.keys().map(|node| {
+            let mut condition = v1::NodeCondition::default();
+            (condition.node_id, condition.is_replaced) = (*node, true);
+            condition
+        });
+        let mut conditions: Vec<v1::NodeCondition> = conditions.chain(replaced).collect();
+        conditions.sort_by_key(|it| it.node_id);
+        conditions
     }
 }

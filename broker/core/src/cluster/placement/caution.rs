@@ -1,26 +1,22 @@
 //! Decides when the cluster may act by itself, and when it waits or leaves a decision to an operator
 //! (ADR 115).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
 use highwater_wire::v1::MoveReason;
 
+use super::stalls::STALLED_AFTER;
 use super::{ClusterState, arriving};
+use crate::cluster::metadata::REPLACED_LEVEL;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
-use crate::cluster::planner::{Candidate, NodeFacts, choose_voters};
-use crate::cluster::{BalancePolicy, NodeId, PartitionView, ReplicaId};
+use crate::cluster::planner::{Candidate, NodeFacts, Purpose, Unfit, choose_voters};
+use crate::cluster::{NodeId, PartitionView, ReplicaId};
 
 /// A vote, or a replica that is being created, passes to another node once its node has been down
 /// for this long. That outlasts most restarts, and passing either back later costs little.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(30);
-/// After an outage, the last machine may be up this much later than the first.
-const BOOT_TIME: Duration = Duration::from_secs(300);
-
-/// Returns for how long a node counts as having just returned.
-pub(crate) fn boot_time(policy: &BalancePolicy) -> Duration {
-    BOOT_TIME.min(policy.replace_after)
-}
 
 /// Why the cluster starts no move for balance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,13 +43,27 @@ pub(crate) enum WideOutage {
 
 /// Why a move in progress cannot continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wait {
+pub(crate) enum Wait<'a> {
     /// A majority of the partition's replicas is down.
     Majority,
-    /// The node of a new replica is down.
-    NodeDown(NodeId),
-    /// Its disk is full or has stalled.
-    Disk(NodeId),
+    /// The node of a new replica cannot store it.
+    Node(NodeId, Unfit),
+    /// Nothing is being copied. Holds the last error, or an empty text.
+    Stalled(&'a str),
+}
+
+impl fmt::Display for Wait<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = STALLED_AFTER.as_secs();
+        match self {
+            Self::Majority => write!(formatter, "a majority of its replicas is down"),
+            Self::Node(node, unfit) => write!(formatter, "node {node} {}", unfit.describe()),
+            Self::Stalled("") => write!(formatter, "nothing was copied for {seconds} s"),
+            Self::Stalled(error) => {
+                write!(formatter, "nothing was copied for {seconds} s ({error})")
+            }
+        }
+    }
 }
 
 impl ClusterState {
@@ -72,9 +82,17 @@ impl ClusterState {
         self.active().filter(|it| self.is_overdue(it) && self.is_assigned(it.id)).map(|it| it.id)
     }
 
-    /// Whether the cluster no longer depends on a dead node.
-    pub(crate) fn is_replaced(&self, node: NodeId) -> bool {
+    /// Whether a node is dead, and all its replicas are elsewhere.
+    pub(crate) fn is_rebuilt(&self, node: NodeId) -> bool {
         self.node(node).is_some_and(|node| self.is_overdue(node) && !self.has_replicas(node))
+    }
+
+    /// Whether a dead node should stop being a member, once it has no vote.
+    pub(crate) fn is_obsolete(&self, node: &NodeFacts) -> bool {
+        self.metadata.feature_level >= REPLACED_LEVEL
+            && self.metadata.balance.is_on
+            && !node.is_leaving
+            && self.is_rebuilt(node.id)
     }
 
     pub(crate) fn wide_outage(&self) -> Option<WideOutage> {
@@ -82,15 +100,23 @@ impl ClusterState {
     }
 
     fn wide_outage_with(&self, is_up: fn(&NodeFacts) -> bool) -> Option<WideOutage> {
-        let live_racks: BTreeSet<&String> =
-            self.active().filter(|it| is_up(it)).map(|it| &it.rack).collect();
-        if let Some(node) =
-            self.active().find(|it| !it.rack.is_empty() && !live_racks.contains(&it.rack))
-        {
-            return Some(WideOutage::Rack(node.rack.clone()));
+        // A dead node without replicas needs no rebuilding, so it must not prevent any.
+        let (live, dead): (Vec<_>, Vec<_>) =
+            self.active().filter(|it| is_up(it) || self.has_replicas(it)).partition(|it| is_up(it));
+        let racks: BTreeSet<&String> =
+            live.iter().map(|it| &it.rack).filter(|it| !it.is_empty()).collect();
+        let live_racks = racks.len() + live.iter().filter(|it| it.rack.is_empty()).count();
+        let mut dead_racks: BTreeMap<&String, usize> = BTreeMap::new();
+        for node in dead.iter().filter(|it| !it.rack.is_empty() && !racks.contains(&it.rack)) {
+            *dead_racks.entry(&node.rack).or_default() += 1;
         }
-        let (down, all) =
-            (self.active().filter(|node| !is_up(node)).count(), self.active().count());
+        // Beside three other racks, a rack of one node is no more than that node.
+        if let Some((rack, _)) =
+            dead_racks.into_iter().find(|(_, nodes)| *nodes > 1 || live_racks < 3)
+        {
+            return Some(WideOutage::Rack(rack.clone()));
+        }
+        let (down, all) = (dead.len(), live.len() + dead.len());
         (3 * down > all).then_some(WideOutage::Nodes { down, all })
     }
 
@@ -111,12 +137,21 @@ impl ClusterState {
             && replaced.filter_map(|(_, node)| self.node(*node)).any(|node| self.is_overdue(node))
     }
 
+    /// Whether the nodes that a replacement in progress gives up have all returned for good.
+    pub(crate) fn has_returned(&self, partition: &PartitionView) -> bool {
+        let mut replaced = partition.replicas.iter().filter(|it| !partition.target.contains(it));
+        let is_fit = |node: &NodeFacts| node.unfit_for(Purpose::Replacement, false).is_none();
+        self.metadata.balance.cause(partition.group).reason() == MoveReason::Replacement
+            && replaced.clone().next().is_some()
+            && replaced.all(|(_, node)| self.node(*node).is_some_and(is_fit))
+    }
+
     pub(crate) fn pause(&self) -> Option<Pause> {
         let of_node = |node: &NodeFacts| {
             if node.is_in_maintenance {
                 Some(Pause::Maintenance(node.id))
             } else {
-                (!node.is_up() && !self.is_replaced(node.id)).then_some(Pause::NodeDown(node.id))
+                (!node.is_up() && !self.is_rebuilt(node.id)).then_some(Pause::NodeDown(node.id))
             }
         };
         let of_nodes = self.nodes.iter().find_map(of_node);
@@ -129,14 +164,15 @@ impl ClusterState {
             > partition.replicas.len() / 2
     }
 
-    pub(crate) fn wait_of(&self, partition: &PartitionView) -> Option<Wait> {
+    pub(crate) fn wait_of(&self, partition: &PartitionView) -> Option<Wait<'_>> {
         if !self.has_live_majority(partition) {
             return Some(Wait::Majority);
         }
-        arriving(partition).filter_map(|node| self.node(node)).find_map(|node| match node.is_up() {
-            true => node.is_impaired.then_some(Wait::Disk(node.id)),
-            false => Some(Wait::NodeDown(node.id)),
-        })
+        let blocked = arriving(partition).filter_map(|node| self.node(node)).find_map(|node| {
+            let unfit = node.unfit(false).find(|it| it.blocks_copies() && *it != Unfit::Leaving);
+            Some(Wait::Node(node.id, unfit?))
+        });
+        blocked.or_else(|| self.stalled_moves.get(&partition.group).map(|it| Wait::Stalled(it)))
     }
 
     /// Returns the nodes of new replicas that a move should no longer wait for. A move to nodes that
@@ -145,7 +181,11 @@ impl ClusterState {
         let reason = self.metadata.balance.cause(partition.group).reason();
         let is_planned = !matches!(reason, MoveReason::Unspecified | MoveReason::Assignment);
         let is_stranded = |node: &NodeFacts| {
-            node.is_impaired || node.down_for.is_some_and(|it| it >= self.hand_over_after())
+            node.unfit(false).any(|unfit| match unfit {
+                Unfit::Down => node.down_for >= Some(self.hand_over_after()),
+                Unfit::Disk | Unfit::CannotCreate | Unfit::Crashing => true,
+                _ => false,
+            })
         };
         arriving(partition)
             .filter(move |node| is_planned && self.node(*node).is_some_and(is_stranded))
@@ -167,13 +207,20 @@ impl ClusterState {
             let is_voter = current.contains(&node.id);
             let may_return =
                 is_voter && node.down_for.is_some_and(|it| it < self.hand_over_after());
-            let is_available = node.is_destination() || may_return;
-            let candidate = Candidate { id: node.id, rack: &node.rack, is_voter, is_available };
+            let can_store = node.is_up() && !node.is_impaired && !node.cannot_create_replicas;
+            let can_vote = can_store && (is_voter || !node.is_crashing());
+            let candidate = Candidate {
+                id: node.id,
+                rack: &node.rack,
+                is_voter,
+                is_available: can_vote || may_return,
+                is_obsolete: self.is_obsolete(node),
+            };
             Some((candidate, awaited.contains(&image.metadata_replica_id)))
         });
         let candidates: Vec<(Candidate<'_>, bool)> = candidates.collect();
         // A dead node can keep a vote for its rack, but cannot receive one. A change also waits
-        // while its target lacks a live majority, which is no reason to shrink the group.
+        // while its target lacks a live majority, which is no reason to drop its dead voters.
         let live = candidates.iter().filter(|(it, _)| it.is_voter && it.is_available);
         let has_majority = live.count() > current.len() / 2;
         let eligible = candidates.into_iter().filter_map(|(it, is_awaited)| {

@@ -81,14 +81,10 @@ impl Metadata {
         });
         internal.chain(recovered).filter(|it| it.partition.target_nodes().count() < it.desired)
     }
-}
 
-impl Node {
-    /// Returns the topics with replicas that are not assigned to a node yet, sorted by name.
-    #[doc(hidden)]
-    pub fn topics_missing_replicas(&self) -> Vec<TopicShortfall> {
-        let metadata = self.metadata();
-        let mut all: Vec<_> = metadata.shortfalls(self.inner.internal_replication_factor).collect();
+    /// Sums up [`Self::shortfalls`] by topic, sorted by name.
+    pub(crate) fn topic_shortfalls(&self, internal_factor: u32) -> Vec<TopicShortfall> {
+        let mut all: Vec<_> = self.shortfalls(internal_factor).collect();
         all.sort_by(|a, b| a.topic.name.cmp(&b.topic.name).then(b.desired.cmp(&a.desired)));
         let summarize = |of_topic: &[Shortfall<'_>]| TopicShortfall {
             topic: of_topic[0].topic.name.clone(),
@@ -96,6 +92,14 @@ impl Node {
             desired: of_topic[0].desired,
         };
         all.chunk_by(|a, b| a.topic.name == b.topic.name).map(summarize).collect()
+    }
+}
+
+impl Node {
+    /// Returns the topics with replicas that are not assigned to a node yet, sorted by name.
+    #[doc(hidden)]
+    pub fn topics_missing_replicas(&self) -> Vec<TopicShortfall> {
+        self.metadata().topic_shortfalls(self.inner.internal_replication_factor)
     }
 }
 

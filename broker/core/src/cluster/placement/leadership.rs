@@ -1,6 +1,6 @@
 //! Moves leadership to the preferred leaders, and away from a node that cannot serve its partitions.
 //!
-//! It goes only to nodes that are ready and have disk space.
+//! It goes only to nodes that are ready and have disk space, and to the fittest of those.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,9 +8,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 
+use super::ClusterState;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
-use crate::cluster::{GroupId, NodeId};
+use crate::cluster::planner::Unfit;
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 
 /// Delay between leadership transfers, to spread out elections and client redirects.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(100);
@@ -30,6 +32,8 @@ pub(crate) enum Abdication {
     Unconfirmed,
     Maintenance,
     Removal,
+    /// Some clients cannot use it. It keeps what no fitter replica can take.
+    Unfit,
 }
 
 impl Abdication {
@@ -46,10 +50,54 @@ impl Abdication {
         let able: Vec<NodeId> = voters.iter().copied().filter(|node| is_able(*node)).collect();
         let needed = match self {
             Self::FullDisk | Self::StalledDisk => voters.len() / 2 + 1,
-            Self::Unconfirmed | Self::Maintenance | Self::Removal => 1,
+            Self::Unconfirmed | Self::Maintenance | Self::Removal | Self::Unfit => 1,
         };
         let storing = voters.iter().filter(|node| able.contains(node) || only_follows(**node));
         (!able.is_empty() && storing.count() >= needed).then(|| able[turn % able.len()])
+    }
+}
+
+impl ClusterState {
+    /// Returns why a node should not lead a partition. Less is better.
+    fn unfit_to_lead(&self, node: NodeId, group: GroupId) -> Option<Unfit> {
+        self.node(node).map_or(Some(Unfit::Down), |it| it.unfit_to_lead(self.is_tiered(group)))
+    }
+
+    /// Returns a reason to abdicate if some clients cannot use a node.
+    pub(crate) fn unfit_abdication(&self, node: NodeId) -> Option<Abdication> {
+        let unfit = self.node(node)?.unfit_to_lead(true)?;
+        unfit.keeps_clients_out().then_some(Abdication::Unfit)
+    }
+
+    /// Whether a partition loses nothing if `node` leads it instead of `leader`.
+    pub(crate) fn is_as_fit_to_lead(&self, node: NodeId, leader: NodeId, group: GroupId) -> bool {
+        self.unfit_to_lead(node, group) <= self.unfit_to_lead(leader, group)
+    }
+
+    /// Whether a move should end by passing leadership to `node`. An operator may have chosen one
+    /// that has only just started.
+    pub(super) fn may_lead_after_move(&self, node: NodeId, leader: NodeId, group: GroupId) -> bool {
+        self.unfit_to_lead(node, group) == Some(Unfit::Starting)
+            || self.is_as_fit_to_lead(node, leader, group)
+    }
+
+    /// Returns the fittest of the `able` nodes, if `leader` should hand a partition over to them.
+    pub(crate) fn fittest(
+        &self,
+        able: impl Iterator<Item = NodeId>,
+        (leader, reason): (NodeId, Abdication),
+        group: GroupId,
+    ) -> Vec<NodeId> {
+        let rank = |node| self.unfit_to_lead(node, group);
+        let is_better = |node: &NodeId| {
+            rank(leader).is_some_and(Unfit::keeps_clients_out)
+                && !rank(*node).is_some_and(Unfit::keeps_clients_out)
+        };
+        let mut able: Vec<NodeId> =
+            able.filter(|it| reason != Abdication::Unfit || is_better(it)).collect();
+        let best = able.iter().map(|it| rank(*it)).min();
+        able.retain(|it| Some(rank(*it)) == best);
+        able
     }
 }
 
@@ -108,11 +156,12 @@ impl Node {
     }
 
     async fn transfer_to_preferred_leaders(&self) {
-        let mut declining = BTreeSet::new();
+        let (mut declining, state) = (BTreeSet::new(), self.cluster_state());
         for (group, preferred) in preferred_elsewhere(&self.metadata(), self.id()) {
             let Some(replica) = self.engine().get(group) else { continue };
             if !replica.is_leader()
                 || declining.contains(&preferred)
+                || !state.is_as_fit_to_lead(preferred, self.id(), group)
                 || !replica.status().in_sync.contains(&preferred)
             {
                 continue;
@@ -136,8 +185,9 @@ impl Node {
         let work = async {
             loop {
                 tokio::time::sleep(ABDICATION_INTERVAL).await;
-                if let Some(reason) = self.cannot_lead() {
-                    self.abdicate(reason).await;
+                let state = self.cluster_state();
+                if let Some(reason) = self.cannot_lead().or(state.unfit_abdication(self.id())) {
+                    self.abdicate(&state, reason).await;
                 }
             }
         };
@@ -147,9 +197,15 @@ impl Node {
         }
     }
 
-    async fn abdicate(&self, reason: Abdication) {
-        let mut led = self.engine().all();
-        led.retain(|(_, replica)| replica.is_leader() && replica.has_peers());
+    async fn abdicate(&self, state: &ClusterState, reason: Abdication) {
+        let (mut led, own) = (self.engine().all(), (self.id(), reason));
+        led.retain(|(group, replica)| {
+            // No client needs to reach the metadata leader.
+            replica.is_leader()
+                && replica.has_peers()
+                && !(reason == Abdication::Unfit && *group == METADATA_GROUP)
+                && !state.fittest(replica.members().nodes.values().copied(), own, *group).is_empty()
+        });
         if led.is_empty() {
             return;
         }
@@ -158,7 +214,7 @@ impl Node {
             requests.push(async move { self.accepts_leadership(node).await.then_some(node) });
         }
         let accepting: BTreeSet<NodeId> = join_all(requests).await.into_iter().flatten().collect();
-        let others = self.cluster_state().nodes.into_iter().filter(|it| it.id != self.id());
+        let others = state.nodes.iter().filter(|it| it.id != self.id());
         let following =
             others.filter(|it| (it.is_in_maintenance || it.is_leaving) && self.can_store(it.id));
         let following: BTreeSet<NodeId> = following.map(|it| it.id).collect();
@@ -168,8 +224,11 @@ impl Node {
             let voters: Vec<NodeId> =
                 members.voters.iter().filter_map(|id| members.nodes.get(id)).copied().collect();
             let in_sync = replica.status().in_sync;
-            let is_able = |node| accepting.contains(&node) && in_sync.contains(&node);
-            let only_follows = |node| following.contains(&node) && in_sync.contains(&node);
+            let is_able = |node: &NodeId| accepting.contains(node) && in_sync.contains(node);
+            let fittest = state.fittest(voters.iter().copied().filter(is_able), own, group);
+            let only_follows =
+                |node| is_able(&node) || (following.contains(&node) && in_sync.contains(&node));
+            let is_able = |node| fittest.contains(&node);
             let Some(to) = reason.successor(&voters, is_able, only_follows, turn) else { continue };
             transfers.push(async move {
                 match replica.transfer_leadership(to).await {

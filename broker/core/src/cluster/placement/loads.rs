@@ -18,6 +18,8 @@ pub(crate) struct Loads {
     partitions: HashMap<GroupId, (u64, u64)>,
     /// The sizes of the replicas that moves are creating.
     copied: HashMap<(GroupId, NodeId), u64>,
+    /// The total size of each node's replicas.
+    totals: HashMap<NodeId, u64>,
     /// Whether a partition that no node has reported has an unknown size. If not, it counts as
     /// empty, as it must while nodes of older releases report nothing.
     pub(crate) is_complete: bool,
@@ -29,6 +31,7 @@ impl Loads {
         for partition in moving.filter(|it| arriving(it).any(|new| new == node)) {
             self.copied.insert((partition.group, node), 0);
         }
+        self.totals.insert(node, replicas.iter().map(|it| it.size_bytes).sum());
         for replica in replicas {
             // The high watermark of a new replica advances at the speed of the copy.
             if let Some(copied) = self.copied.get_mut(&(replica.group_id, node)) {
@@ -42,7 +45,15 @@ impl Loads {
     }
 
     pub(crate) fn is_unknown(&self, group: GroupId) -> bool {
-        self.is_complete && !self.partitions.contains_key(&group)
+        self.is_complete && !self.is_reported(group)
+    }
+
+    pub(crate) fn is_reported(&self, group: GroupId) -> bool {
+        self.partitions.contains_key(&group)
+    }
+
+    pub(crate) fn bytes_on(&self, node: NodeId) -> u64 {
+        self.totals.get(&node).copied().unwrap_or(0)
     }
 
     pub(crate) fn bytes(&self, group: GroupId) -> u64 {

@@ -7,7 +7,7 @@ use highwater_wire::v1::MoveReason;
 
 use super::ClusterState;
 use crate::cluster::metadata::balance::is_for_balance;
-use crate::cluster::planner::{Layout, Partition, Room};
+use crate::cluster::planner::{Layout, Load, Partition, Purpose};
 use crate::cluster::{GroupId, NodeId, PartitionView};
 use crate::internal_topics::is_internal;
 
@@ -29,8 +29,7 @@ pub(crate) struct Move {
     pub(crate) from: Vec<NodeId>,
     pub(crate) to: Vec<NodeId>,
     pub(crate) cause: MoveCause,
-    /// The size of one replica.
-    pub(crate) bytes: u64,
+    pub(crate) load: Load,
     /// The nodes that must copy the partition.
     pub(crate) added: Vec<NodeId>,
     /// Whether it replaces the target of a move in progress.
@@ -52,7 +51,7 @@ impl Move {
             group: partition.group,
             reassignments: partition.reassignments,
             added: to.iter().copied().filter(is_new).collect(),
-            bytes: state.loads.bytes(partition.group),
+            load: state.load_of(partition.group),
             is_redirect: !partition.target.is_empty(),
             from,
             to,
@@ -88,28 +87,31 @@ pub(crate) fn cause(reason: MoveReason) -> MoveCause {
     MoveCause { reason: reason.into(), is_background: false }
 }
 
-/// Returns the room that a node needs for a replica that moves there for this reason.
-pub(crate) fn room_for(reason: MoveReason) -> Room {
+/// Returns the purpose of a move that is not for balance.
+pub(crate) fn purpose_of(reason: MoveReason) -> Purpose {
     match reason {
-        MoveReason::Replacement => Room::Safe,
-        _ => Room::Minimal,
+        MoveReason::Replacement => Purpose::Replacement,
+        _ => Purpose::Request,
     }
 }
 
-/// Why a replica cannot leave its node.
+/// Why a replica cannot leave its node, or be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stuck {
     /// No live node without a replica of the partition has the disk space and the files.
     NoRoom,
     NoMajority,
+    /// Its size, or the space of a node, has not been reported.
+    Unmeasured,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     /// The most urgent first, and at most one for each partition.
     pub(crate) moves: Vec<Move>,
-    /// The number of replicas that should leave a node, and cannot.
-    pub(crate) stuck: BTreeMap<(NodeId, Stuck), usize>,
+    /// The number of replicas that should leave a node, and cannot. Without a node: the number of
+    /// partitions that should grow.
+    pub(crate) stuck: BTreeMap<(Option<NodeId>, Stuck), usize>,
 }
 
 impl ClusterState {
@@ -118,7 +120,9 @@ impl ClusterState {
         !lost.is_empty()
             || self.nodes.iter().any(|node| node.is_leaving && self.is_assigned(node.id))
             || self.metadata.shortfalls(self.internal_replication_factor).next().is_some()
-            || self.moving().any(|partition| self.stranded_on(partition).next().is_some())
+            || self
+                .moving()
+                .any(|it| self.stranded_on(it).next().is_some() || self.has_returned(it))
     }
 
     /// Plans the repairs, which replace the `lost` nodes too, and then the moves of a `balancer`.
@@ -138,6 +142,7 @@ impl ClusterState {
         let (mut layout, mut to_repair) = (self.layout(), Vec::new());
         for topic in self.metadata.topics.values() {
             let is_internal = is_internal(&topic.name);
+            let is_tiered = self.metadata.tiering.was_tiered(&topic.name);
             layout.add_topic(is_internal);
             for view in &topic.partitions {
                 let is_unsettled = !view.target.is_empty()
@@ -146,7 +151,7 @@ impl ClusterState {
                 let is_pinned = balancer == Some(Balancer::Controller)
                     && self.metadata.balance.is_pinned(view.group);
                 let (bytes, events_per_s) = self.loads.of(view.group);
-                let mut partition = Partition::new(view.group, bytes);
+                let mut partition = Partition::new(view.group, Load { bytes, is_tiered });
                 partition.events_per_s = events_per_s;
                 partition.is_fixed = is_unsettled
                     || is_pinned
@@ -168,8 +173,8 @@ impl ClusterState {
         let mut plan = Plan::default();
         to_repair.iter().for_each(|repair| self.repair(repair, lost, &mut layout, &mut plan));
         match balancer {
-            Some(Balancer::Controller) => layout.balance(Room::Ample),
-            Some(Balancer::Operator) => layout.balance(Room::Minimal),
+            Some(Balancer::Controller) => layout.balance(Purpose::Balance),
+            Some(Balancer::Operator) => layout.balance(Purpose::Request),
             None => {}
         }
         for (group, reason, to) in layout.changes() {
@@ -202,32 +207,39 @@ impl ClusterState {
         let is_replacing = current == MoveReason::Replacement;
         let is_optional =
             || is_for_balance(current) || (is_replacing && !self.is_replacement_due(view));
-        if !stranded.is_empty() && is_optional() {
+        if self.has_returned(view) || (!stranded.is_empty() && is_optional()) {
             return plan.moves.push(Move::back(self, view));
         }
         let is_size_known = !self.loads.is_unknown(view.group);
         let has_live_replica = view.replica_nodes().any(|node| self.is_up(node));
         let awaits_size = has_live_replica && !is_size_known;
+        let mut record_stuck = |node, can_start: bool| {
+            let stuck = match can_start {
+                true if awaits_size || self.unmeasured().next().is_some() => Stuck::Unmeasured,
+                true => Stuck::NoRoom,
+                false => Stuck::NoMajority,
+            };
+            *plan.stuck.entry((node, stuck)).or_default() += 1;
+        };
+        let is_leaving = |node| self.node(node).is_some_and(|it| it.is_leaving);
         let mut replace = |layout: &mut Layout, node, reason| {
             let can_start = match reason {
                 MoveReason::Replacement => self.has_live_majority(view),
                 // Even without a copy to read, because a recovery needs the new, empty replica.
-                MoveReason::Removal => true,
+                MoveReason::Removal if view.replica_nodes().all(is_leaving) => true,
                 _ => has_live_replica,
             };
-            let has_moved =
-                can_start && !awaits_size && layout.replace(index, node, room_for(reason), reason);
-            let awaits_report = can_start && (awaits_size || self.unmeasured().next().is_some());
-            if !has_moved && !awaits_report {
-                let stuck = if can_start { Stuck::NoRoom } else { Stuck::NoMajority };
-                *plan.stuck.entry((node, stuck)).or_default() += 1;
+            let has_moved = can_start
+                && !awaits_size
+                && layout.replace(index, node, purpose_of(reason), reason);
+            if !has_moved {
+                record_stuck(Some(node), can_start);
             }
             has_moved
         };
 
         // A move has one cause, and that of a replacement is checked more strictly when it starts.
         // Other repairs therefore follow in the next plan.
-        let is_leaving = |node| self.node(node).is_some_and(|it| it.is_leaving);
         let is_lost =
             |node: &NodeId| lost.contains(node) || (is_replacing && stranded.contains(node));
         let mut is_replaced = false;
@@ -247,10 +259,11 @@ impl ClusterState {
                 replace(layout, node, current);
             }
         }
-        if let Some(desired) = desired
-            .filter(|_| is_size_known && view.target.is_empty() && self.has_live_majority(view))
-        {
-            layout.grow(index, desired);
+        if let Some(desired) = desired.filter(|_| view.target.is_empty()) {
+            let can_start = self.has_live_majority(view);
+            if !(can_start && is_size_known && layout.grow(index, desired)) {
+                record_stuck(None, can_start);
+            }
         }
     }
 }

@@ -13,14 +13,16 @@ use highwater_wire::internal::{FinishReassignment, ReassignPartition};
 use highwater_wire::v1::MoveReason;
 use tokio::sync::Semaphore;
 
-use super::desired_replicas;
 use super::moves::cause;
-use crate::cluster::membership::majority::format_list;
+use super::stalls::Mark;
+use super::{ClusterState, desired_replicas};
+use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::node::Node;
-use crate::cluster::planner::Room;
+use crate::cluster::planner::{Purpose, Unfit};
 use crate::cluster::proposals::commands::command;
 use crate::cluster::{GroupId, NodeId, PartitionView, ReplicaId};
 use crate::error::BrokerError;
+use crate::findings::format_list;
 use crate::replica::{PartitionHandle, Step};
 
 /// How long a failing quorum check is retried before it is reported.
@@ -29,6 +31,8 @@ const QUORUM_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between checks of why a move that waits for a slot is made.
 const CAUSE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks that a move advances.
+const OBSERVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The moves that this node may execute at once, of each kind.
 struct Slots {
@@ -49,7 +53,10 @@ impl Node {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
-                    for group in self.led_groups_being_reassigned() {
+                    let mut groups = self.led_groups_being_reassigned();
+                    groups.sort_unstable();
+                    self.inner.moves.keep(&groups);
+                    for group in groups {
                         if in_progress.insert(group) {
                             moves.push(self.move_while_leading(group, &slots));
                         }
@@ -82,16 +89,38 @@ impl Node {
             slot = slots.background.acquire(), if is_background => slot,
             slot = becomes_awaited => slot,
         };
+        let (clock, watches) = (&self.inner.deps.clock, &self.inner.moves);
+        let mut observe_at = clock.monotonic() + OBSERVE_INTERVAL;
         loop {
             match self.move_one_step(group).await {
-                Ok(true) => tokio::time::sleep(POLL_INTERVAL).await,
-                Ok(false) => return group,
+                Ok(true) => {}
+                Ok(false) => {
+                    watches.forget(group);
+                    return group;
+                }
                 Err(error) => {
                     tracing::debug!(group, %error, "a reassignment step failed; retrying");
-                    tokio::time::sleep(POLL_INTERVAL).await;
+                    watches.record_error(group, error.to_string());
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if clock.monotonic() >= observe_at {
+                observe_at = clock.monotonic() + OBSERVE_INTERVAL;
+                // A stalled move lets the next one have its slot.
+                if watches.observe(group, self.move_mark(group).await, clock.monotonic()) {
+                    return group;
                 }
             }
         }
+    }
+
+    /// Returns the move's target, and how far the replicas are that do not vote yet.
+    async fn move_mark(&self, group: GroupId) -> Mark {
+        let target = self.metadata().topics.partition(group).map_or(0, |it| it.reassignments);
+        let progress = async { self.replica(group)?.confirmed_progress().await.ok() };
+        let progress = tokio::time::timeout(OBSERVE_INTERVAL, progress).await.ok().flatten();
+        let replicas = progress.into_iter().flat_map(|it| it.replicas);
+        (target, replicas.map(|it| (it.replica, it.last_index.filter(|_| !it.is_voter))).collect())
     }
 
     /// Takes one step of a reassignment. Returns false to free its concurrency slot, if this node
@@ -129,6 +158,7 @@ impl Node {
                 self.propose_command(command(Command::FinishReassignment(finish))).await?;
                 tracing::info!(group, "partition reassignment finished");
                 if let Some((_, preferred)) = partition.target.first()
+                    && self.cluster_state().may_lead_after_move(*preferred, self.id(), group)
                     && self.accepts_leadership(*preferred).await
                 {
                     // Leader balancing retries if this fails.
@@ -201,6 +231,7 @@ impl Node {
         }
         self.check_destination(&holders, &nodes, &replace)?;
         self.check_room(partition_view, &nodes).await?;
+        self.check_room_in_place(partition_view, &replace).await?;
         if !replace.is_empty()
             && let Err(why) = self.check_quorum_with_retries(partition_view.group, &replace).await
         {
@@ -286,18 +317,67 @@ impl Node {
             return Ok(());
         }
         let state = self.survey_all_nodes(vec![partition.group]).await?;
-        let bytes = state.loads.bytes(partition.group);
+        // Without a leader nothing is copied, and a move may be the way to a recovery.
+        if state.metadata.feature_level >= BALANCE_LEVEL
+            && !state.loads.is_reported(partition.group)
+            && self.has_confirmed_leader(partition.group).await
+        {
+            return Err(BrokerError::NotReady {
+                why: "the partition's size is not known yet".into(),
+            });
+        }
         // The state machine rejects a node that is not a member, and a draining one gives the replica up again.
         let new: Vec<NodeId> =
             new.into_iter().filter(|it| state.node(*it).is_some_and(|it| !it.is_leaving)).collect();
-        state.layout().reserve(&new, bytes, Room::Minimal).map_err(|node| BrokerError::InvalidArgument {
+        reserve(&state, partition, &new)
+    }
+
+    /// Rejects replacements that do not fit beside the old replicas, which are set aside. A node
+    /// that does not respond is not held up, because it may be repairing itself.
+    async fn check_room_in_place(
+        &self,
+        partition: &PartitionView,
+        nodes: &[NodeId],
+    ) -> Result<(), BrokerError> {
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        let state = self.survey(vec![partition.group]).await;
+        let bytes = state.loads.bytes(partition.group);
+        let layout = state.layout();
+        match nodes.iter().find(|node| !layout.has_space_for(**node, bytes)) {
+            Some(node) => Err(BrokerError::InvalidArgument {
+                field: "replace_node_ids".into(),
+                why: format!(
+                    "node {node} lacks the {bytes} bytes for a new replica beside its old one; free \
+                     space, or move the partition to another node"
+                ),
+            }),
+            None => Ok(()),
+        }
+    }
+}
+
+fn reserve(
+    state: &ClusterState,
+    partition: &PartitionView,
+    nodes: &[NodeId],
+) -> Result<(), BrokerError> {
+    let load = state.load_of(partition.group);
+    state.layout().reserve(nodes, load, Purpose::Assignment).map_err(|node| {
+        let unfit = state.node(node).and_then(|it| it.unfit_for(Purpose::Assignment, false));
+        let why = match unfit.filter(|it| *it != Unfit::Disk) {
+            Some(unfit) => format!("it {}", unfit.describe()),
+            None => "its disk is too full or has stalled, or it may open no more files".to_owned(),
+        };
+        let bytes = load.bytes;
+        BrokerError::InvalidArgument {
             field: "node_ids".into(),
             why: format!(
-                "node {node} cannot take a replica of {bytes} bytes: its disk is too full or has stalled, or it may open no more \
-                 files; choose another node"
+                "node {node} cannot take a replica of {bytes} bytes: {why}; choose another node"
             ),
-        })
-    }
+        }
+    })
 }
 
 /// The next action for a reassignment in progress.

@@ -10,12 +10,12 @@ use highwater_wire::v1::MoveReason;
 use super::moves::cause;
 use super::{ClusterState, desired_replicas};
 use crate::cluster::NodeId;
-use crate::cluster::membership::majority::format_list;
 use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::topic_config;
 use crate::cluster::view::{PartitionView, TopicView};
 use crate::error::{Argument, BrokerError};
+use crate::findings::format_list;
 
 /// The fewest replicas that keep a majority without one of them.
 pub const FAULT_TOLERANT_REPLICAS: usize = 3;

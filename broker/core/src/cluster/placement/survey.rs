@@ -8,11 +8,11 @@ use highwater_wire::internal::{GetMembersRequest, GetMembersResponse, ReplicaLoa
 
 use super::loads::{Loads, Traffic};
 use super::{ClusterState, arriving};
-use crate::cluster::membership::majority::format_list;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::node::Node;
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
+use crate::findings::format_list;
 use crate::replica::PartitionHandle;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ impl Node {
     pub(crate) async fn survey(&self, groups: Vec<GroupId>) -> ClusterState {
         let (view, is_complete) = (self.shared_view(), groups.is_empty());
         let request =
-            &GetMembersRequest { group_ids: groups, wants_loads: true, wants_proof: false };
+            &GetMembersRequest { group_ids: groups, wants_loads: true, ..Default::default() };
         let statuses = self.node_statuses();
         let is_asked = |node: NodeId| {
             // The response of a node that is only just connecting brings its first status.

@@ -3,7 +3,8 @@
 
 use highwater_wire::v1::MoveReason;
 
-use super::layout::{Layout, Node, Partition, Room};
+use super::fitness::{Purpose, Unfit};
+use super::layout::{Layout, Load, Node, Partition};
 use crate::cluster::NodeId;
 
 /// Disks whose use differs by less than this count as equally full.
@@ -26,36 +27,48 @@ impl Layout {
         eligible: impl Fn(&Node) -> bool,
     ) -> Option<usize> {
         self.focus(self.partitions[partition].topic);
-        let Partition { nodes: holders, bytes, .. } = &self.partitions[partition];
+        let Partition { nodes: holders, bytes, is_tiered, is_new, .. } =
+            &self.partitions[partition];
         // Ties go to another node for each partition, so that followers are spread over pairs too.
         let first = partition % self.nodes.len().max(1);
         let rotated = (first..self.nodes.len()).chain(0..first);
         let free = rotated.filter(|it| !holders.contains(it) && eligible(&self.nodes[*it]));
         free.min_by_key(|&index| {
             let node = &self.nodes[index];
-            let is_unfit =
-                (!node.has_files(), !node.may_store(*bytes, Room::Minimal), !node.facts.is_up());
+            // A move that tolerates a node on probation is usually meant for it.
+            let unfit = node.facts.unfit(*is_tiered).find(|it| *is_new || *it > Unfit::Starting);
+            let cannot_store =
+                unfit >= Some(Unfit::Crashing) || !node.has_space(*bytes, Purpose::Request);
+            let is_unusable = (!node.has_files(), cannot_store, !node.facts.is_up());
             let in_rack = self.in_rack_of(partition, index, leaving);
-            let is_tight = !node.has_space(*bytes, Room::Safe);
+            let is_tight = !node.has_space(*bytes, Purpose::Replacement);
             // Empty partitions would all go to the emptiest disk, and fill it together.
             let fullness = if *bytes == 0 { 0 } else { node.fullness() };
-            (is_unfit, in_rack, is_tight, self.counts[index], fullness, node.replicas, node.leaders)
+            let fitness = (unfit.filter(|it| *it > Unfit::Starting), is_tight, unfit);
+            (
+                is_unusable,
+                in_rack,
+                fitness,
+                self.counts[index],
+                fullness,
+                node.replicas,
+                node.leaders,
+            )
         })
     }
 
-    /// Moves a replica to a node with `room`. Returns false if there is none.
+    /// Moves a replica to a node that is fit for `purpose`. Returns false if there is none.
     pub(crate) fn replace(
         &mut self,
         partition: usize,
         node: NodeId,
-        room: Room,
+        purpose: Purpose,
         reason: MoveReason,
     ) -> bool {
-        let Partition { nodes, bytes, .. } = &self.partitions[partition];
-        let (from, bytes) =
-            (nodes.iter().copied().find(|it| self.nodes[*it].facts.id == node), *bytes);
+        let (nodes, load) = (&self.partitions[partition].nodes, self.partitions[partition].load());
+        let from = nodes.iter().copied().find(|it| self.nodes[*it].facts.id == node);
         assert!(from.is_some(), "node {node} has no replica to replace");
-        let to = self.choose(partition, from, |it| it.accepts(bytes, room));
+        let to = self.choose(partition, from, |it| it.accepts(load, purpose));
         if to.is_some() {
             self.shift(partition, from, to, reason);
         }
@@ -65,8 +78,8 @@ impl Layout {
     /// Adds replicas until there are `count`, on nodes that have room for them. Returns whether
     /// there are that many.
     pub(crate) fn grow(&mut self, partition: usize, count: usize) -> bool {
-        let bytes = self.partitions[partition].bytes;
-        self.grow_on(partition, count, |it| it.accepts(bytes, Room::Minimal))
+        let load = self.partitions[partition].load();
+        self.grow_on(partition, count, |it| it.accepts(load, Purpose::Request))
     }
 
     /// Like [`Self::grow`], but uses nodes that are down or full if there are no others.
@@ -119,7 +132,9 @@ impl Layout {
     /// if there are any, the first of them leads.
     pub(crate) fn place(&mut self, assigned: &[NodeId], count: usize) -> usize {
         let is_fixed = !assigned.is_empty();
-        let partition = self.add_partition(Partition { is_fixed, ..Partition::default() }, []);
+        // Its topic may be tiered later.
+        let new = Partition { is_fixed, is_new: true, is_tiered: true, ..Partition::default() };
+        let partition = self.add_partition(new, []);
         self.focus(self.partitions[partition].topic);
         for id in assigned {
             let to = self.nodes.iter().position(|it| it.facts.id == *id);
@@ -131,13 +146,15 @@ impl Layout {
 
     /// Moves replicas that share a rack to racks with fewer of them. Each move reduces the pairs
     /// of replicas in one rack.
-    pub(super) fn separate_racks(&mut self, room: Room) {
-        let mut open: Vec<usize> =
-            (0..self.nodes.len()).filter(|it| self.nodes[*it].accepts(0, room)).collect();
+    pub(super) fn separate_racks(&mut self, purpose: Purpose) {
+        let mut open: Vec<usize> = (0..self.nodes.len())
+            .filter(|it| self.nodes[*it].accepts(Load::default(), purpose))
+            .collect();
         open.sort_by_key(|it| self.nodes[*it].rack);
         open.dedup_by_key(|it| self.nodes[*it].rack);
         for partition in 0..self.partitions.len() {
-            let Partition { is_fixed, bytes, .. } = self.partitions[partition];
+            let (is_fixed, load) =
+                (self.partitions[partition].is_fixed, self.partitions[partition].load());
             // Followers go first, which keeps the leader.
             for position in (0..self.partitions[partition].nodes.len()).rev() {
                 let from = self.partitions[partition].nodes[position];
@@ -148,7 +165,7 @@ impl Layout {
                 if !is_movable || !open.iter().any(|to| is_better(self, *to)) {
                     continue;
                 }
-                let to = self.choose(partition, Some(from), |it| it.accepts(bytes, room));
+                let to = self.choose(partition, Some(from), |it| it.accepts(load, purpose));
                 if to.is_some_and(|to| is_better(self, to)) {
                     self.shift(partition, Some(from), to, MoveReason::Racks);
                 }

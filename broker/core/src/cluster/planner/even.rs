@@ -10,7 +10,8 @@ use std::collections::BinaryHeap;
 
 use highwater_wire::v1::MoveReason;
 
-use super::layout::{DISK_USE_MAX, Layout, Node, Partition, Room};
+use super::fitness::Purpose;
+use super::layout::{DISK_USE_MAX, Layout, Load, Node, Partition};
 
 /// Bytes move once the use of two disks differs by the first share, and until it is within the second.
 const DISK_SPREAD_MAX: f64 = 0.08;
@@ -102,7 +103,7 @@ struct Sweep<'a> {
     layout: &'a mut Layout,
     goal: Goal,
     pairs: Pairs,
-    room: Room,
+    purpose: Purpose,
     means: Means,
     /// The nodes that take part, by rack and then by ascending pressure. Those without a rack come
     /// together.
@@ -117,7 +118,7 @@ fn takes_part(node: &Node) -> bool {
 }
 
 impl Layout {
-    pub(super) fn even_out(&mut self, room: Room) {
+    pub(super) fn even_out(&mut self, purpose: Purpose) {
         // Large replicas do the most with the fewest moves, and small ones then fill the gaps.
         let mut topics: Vec<usize> = (0..self.topics.len()).collect();
         topics.sort_by_cached_key(|topic| {
@@ -125,7 +126,7 @@ impl Layout {
             Reverse(partitions.iter().map(|it| it.bytes).max())
         });
         let sweep =
-            |layout: &mut Self, goal, pairs| Sweep::new(layout, goal, pairs, room).run(&topics);
+            |layout: &mut Self, goal, pairs| Sweep::new(layout, goal, pairs, purpose).run(&topics);
         sweep(self, Goal::FreeSpace, Pairs::All);
         sweep(self, Goal::TopicSpread, Pairs::All);
         if self.means().disk_spread > DISK_SPREAD_MAX {
@@ -159,7 +160,7 @@ impl Layout {
 }
 
 impl<'a> Sweep<'a> {
-    fn new(layout: &'a mut Layout, goal: Goal, pairs: Pairs, room: Room) -> Self {
+    fn new(layout: &'a mut Layout, goal: Goal, pairs: Pairs, purpose: Purpose) -> Self {
         let rack = |node: &usize| &layout.nodes[*node].facts.rack;
         let mut nodes: Vec<usize> =
             (0..layout.nodes.len()).filter(|it| takes_part(&layout.nodes[*it])).collect();
@@ -172,7 +173,7 @@ impl<'a> Sweep<'a> {
             layout,
             goal,
             pairs,
-            room,
+            purpose,
         }
     }
 
@@ -320,7 +321,7 @@ impl<'a> Sweep<'a> {
             (self.keeps_spread(from, *to) || self.exchange_ratio().is_some())
                 && !closed_nodes.contains(to)
                 && !is_closed(to)
-                && self.layout.nodes[*to].accepts(0, self.room)
+                && self.layout.nodes[*to].accepts(Load::default(), self.purpose)
         };
         let has_name = |rack: &[usize]| !self.layout.nodes[rack[0]].facts.rack.is_empty();
         let racks = self.receivers.iter().filter(|rack| !(has_name(rack) && is_closed(&rack[0])));
@@ -341,12 +342,18 @@ impl<'a> Sweep<'a> {
 
     fn transfer(&mut self, from: usize, to: usize) -> Result<(), Refusal> {
         let is_useful = |bytes| self.is_useful(from, to, bytes);
-        let given = self.sample(from, to, self.preferred_size(from, to), self.room, is_useful)?;
+        let given =
+            self.sample(from, to, self.preferred_size(from, to), self.purpose, is_useful)?;
         if let Some(ratio) = self.exchange_ratio().filter(|_| !self.keeps_spread(from, to)) {
             let bytes_max =
                 self.layout.partitions[self.holders[from].partitions[given]].bytes / ratio;
-            let room = if self.room == Room::Ample { Room::Safe } else { self.room };
-            let returned = self.sample(to, from, Size::Smallest, room, |bytes| bytes <= bytes_max);
+            let purpose =
+                if self.purpose == Purpose::Balance { Purpose::Replacement } else { self.purpose };
+            if self.layout.nodes[from].facts.unfit_for(self.purpose, false).is_some() {
+                return Err(Refusal::Node);
+            }
+            let returned =
+                self.sample(to, from, Size::Smallest, purpose, |bytes| bytes <= bytes_max);
             self.shift(to, returned.map_err(|_| Refusal::Node)?, from);
         }
         self.shift(from, given, to);
@@ -400,7 +407,7 @@ impl<'a> Sweep<'a> {
         from: usize,
         to: usize,
         size: Size,
-        room: Room,
+        purpose: Purpose,
         is_wanted: impl Fn(u64) -> bool,
     ) -> Result<usize, Refusal> {
         let (layout, Holder { partitions, cursor, .. }) = (&*self.layout, &self.holders[from]);
@@ -416,9 +423,9 @@ impl<'a> Sweep<'a> {
             refusal = Refusal::Node;
             let Partition { nodes, bytes, departed, .. } = &layout.partitions[partition];
             let may_move = !nodes.contains(&to)
-                && !departed.contains(&receiver.facts.id)
+                && (self.goal == Goal::FreeSpace || !departed.contains(&receiver.facts.id))
                 && is_wanted(*bytes)
-                && receiver.accepts(*bytes, room);
+                && receiver.accepts(layout.partitions[partition].load(), purpose);
             may_move.then_some((*bytes, position))
         });
         let chosen = match size {

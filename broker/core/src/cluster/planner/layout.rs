@@ -1,10 +1,10 @@
 //! The planner's copy of the cluster, which keeps each node's totals current.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use highwater_wire::v1::MoveReason;
 
+use super::fitness::{Disk, NodeFacts, Purpose};
 use crate::cluster::{GroupId, NodeId};
 
 /// No replacement fills a disk beyond this share, and replicas leave a fuller one.
@@ -14,62 +14,11 @@ const BALANCED_USE_MAX: f64 = 0.75;
 /// Even an operator's request leaves a twentieth of a disk free, within these bounds.
 const FREE_BYTES_MIN: Range<u64> = (16 << 20)..(1 << 30);
 
-/// A node's file system, without the space that is reserved for other users.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Disk {
-    pub(crate) capacity_bytes: u64,
-    pub(crate) free_bytes: u64,
-}
-
-/// What is known about a node.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct NodeFacts {
-    pub(crate) id: NodeId,
-    /// Empty if it is not set.
-    pub(crate) rack: String,
-    /// Set if it is unreachable: for how long no node has received a message from it.
-    pub(crate) down_for: Option<Duration>,
-    /// Whether it is being removed.
-    pub(crate) is_leaving: bool,
-    pub(crate) is_in_maintenance: bool,
-    /// Whether its disk is full or stalled.
-    pub(crate) is_impaired: bool,
-    /// Whether it has failed to report its disk and files, although its release does so.
-    pub(crate) is_unmeasured: bool,
-    /// Whether it has just returned from a downtime for which it would be replaced.
-    pub(crate) has_just_returned: bool,
-    /// `None` if it has not reported this.
-    pub(crate) disk: Option<Disk>,
-    /// The most replicas that its limit on open files allows.
-    pub(crate) replicas_max: Option<usize>,
-    /// Its limit on moves; 0 for none.
-    pub(crate) move_bytes_per_s: Option<u64>,
-}
-
-impl NodeFacts {
-    pub(crate) fn is_up(&self) -> bool {
-        self.down_for.is_none()
-    }
-
-    /// Whether a move to this node can finish.
-    pub(crate) fn is_destination(&self) -> bool {
-        self.is_up() && !self.is_leaving && !self.is_impaired
-    }
-
-    pub(super) fn may_lead(&self) -> bool {
-        self.is_destination() && !self.is_in_maintenance
-    }
-}
-
-/// How much of its disk a node must have left after it has received a replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Room {
-    /// For automatic balancing.
-    Ample,
-    /// For the automatic replacement of a dead node.
-    Safe,
-    /// For what an operator has requested.
-    Minimal,
+/// What a replica needs of its node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Load {
+    pub(crate) bytes: u64,
+    pub(crate) is_tiered: bool,
 }
 
 /// A node with its planned totals.
@@ -101,26 +50,24 @@ impl Node {
         self.facts.replicas_max.is_none_or(|max| self.peak_replicas < max)
     }
 
-    pub(super) fn has_space(&self, bytes: u64, room: Room) -> bool {
+    pub(super) fn has_space(&self, bytes: u64, purpose: Purpose) -> bool {
         let Some(Disk { capacity_bytes, .. }) = self.facts.disk else { return true };
         let peak_bytes = self.peak_bytes.saturating_add(bytes);
         let free_min = (capacity_bytes / 20).clamp(FREE_BYTES_MIN.start, FREE_BYTES_MIN.end);
-        let use_max = match room {
-            Room::Ample => BALANCED_USE_MAX,
-            Room::Safe => DISK_USE_MAX,
-            Room::Minimal => 1.0,
+        let use_max = match purpose {
+            Purpose::Balance => BALANCED_USE_MAX,
+            Purpose::Replacement => DISK_USE_MAX,
+            Purpose::Request | Purpose::Assignment => 1.0,
         };
         self.share(peak_bytes) < use_max && capacity_bytes.saturating_sub(peak_bytes) >= free_min
     }
 
-    /// Whether nothing that is known keeps it from storing another replica.
-    pub(super) fn may_store(&self, bytes: u64, room: Room) -> bool {
-        self.facts.is_destination() && self.has_files() && self.has_space(bytes, room)
-    }
-
     /// Whether a move to this node may start.
-    pub(super) fn accepts(&self, bytes: u64, room: Room) -> bool {
-        !self.facts.is_unmeasured && self.may_store(bytes, room)
+    pub(super) fn accepts(&self, load: Load, purpose: Purpose) -> bool {
+        !self.facts.is_unmeasured
+            && self.has_files()
+            && self.has_space(load.bytes, purpose)
+            && self.facts.unfit_for(purpose, load.is_tiered).is_none()
     }
 
     fn receive(&mut self, bytes: u64) {
@@ -137,11 +84,14 @@ pub(crate) struct Partition {
     pub(crate) group: GroupId,
     /// The size of one replica.
     pub(crate) bytes: u64,
+    pub(crate) is_tiered: bool,
     pub(crate) events_per_s: u64,
     /// Whether balancing must leave it as it is.
     pub(crate) is_fixed: bool,
     /// The nodes to which balancing must not return it.
     pub(crate) departed: Vec<NodeId>,
+    /// Whether it is being created.
+    pub(super) is_new: bool,
     /// The planned nodes, preferred leader first.
     pub(super) nodes: Vec<usize>,
     pub(super) topic: usize,
@@ -150,8 +100,12 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    pub(crate) fn new(group: GroupId, bytes: u64) -> Self {
-        Self { group, bytes, ..Self::default() }
+    pub(crate) fn new(group: GroupId, Load { bytes, is_tiered }: Load) -> Self {
+        Self { group, bytes, is_tiered, ..Self::default() }
+    }
+
+    pub(super) fn load(&self) -> Load {
+        Load { bytes: self.bytes, is_tiered: self.is_tiered }
     }
 }
 
@@ -169,6 +123,8 @@ pub(crate) struct Layout {
     pub(super) nodes: Vec<Node>,
     pub(super) topics: Vec<Topic>,
     pub(super) partitions: Vec<Partition>,
+    /// Who has asked for its balancing.
+    pub(super) purpose: Purpose,
     /// The topic that `counts` describes.
     focus: Option<usize>,
     /// That topic's replicas on each node.
@@ -199,6 +155,7 @@ impl Layout {
             nodes: facts.iter().enumerate().map(node).collect(),
             topics: Vec::new(),
             partitions: Vec::new(),
+            purpose: Purpose::Balance,
             focus: None,
             counts: vec![0; facts.len()],
         }
@@ -227,16 +184,21 @@ impl Layout {
     pub(crate) fn reserve(
         &mut self,
         nodes: &[NodeId],
-        bytes: u64,
-        room: Room,
+        load: Load,
+        purpose: Purpose,
     ) -> Result<(), NodeId> {
         let find = |node: &NodeId| {
-            self.index_of(*node).filter(|it| self.nodes[*it].accepts(bytes, room)).ok_or(*node)
+            self.index_of(*node).filter(|it| self.nodes[*it].accepts(load, purpose)).ok_or(*node)
         };
         for index in nodes.iter().map(find).collect::<Result<Vec<_>, _>>()? {
-            self.nodes[index].receive(bytes);
+            self.nodes[index].receive(load.bytes);
         }
         Ok(())
+    }
+
+    /// Whether a node's disk is not known to be too small for `bytes` more.
+    pub(crate) fn has_space_for(&self, node: NodeId, bytes: u64) -> bool {
+        self.index_of(node).is_none_or(|it| self.nodes[it].has_space(bytes, Purpose::Request))
     }
 
     /// Returns the live nodes whose disks are fuller than the goal allows.

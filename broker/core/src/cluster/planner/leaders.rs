@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use super::fitness::{Purpose, Unfit};
 use super::layout::{Layout, Partition};
 
 /// A partition with less traffic is quiet.
@@ -50,9 +51,10 @@ impl Layout {
             self.nodes[self.partitions[*partition].nodes[0]].leaders -= 1;
         }
         for &partition in &new {
-            let nodes = &mut self.partitions[partition].nodes;
+            let Partition { nodes, is_tiered, .. } = &mut self.partitions[partition];
             let load = |node: usize| {
-                (!self.nodes[node].facts.may_lead(), counts[node], self.nodes[node].leaders)
+                let unfit = self.nodes[node].facts.unfit_to_lead(*is_tiered);
+                (unfit, counts[node], self.nodes[node].leaders)
             };
             let best = (0..nodes.len()).min_by_key(|position| load(nodes[*position]));
             nodes.swap(0, best.unwrap_or_default());
@@ -74,12 +76,17 @@ impl Layout {
         counts
     }
 
+    fn may_lead(&self, node: usize, is_tiered: bool) -> bool {
+        let unfit = self.nodes[node].facts.unfit_to_lead(is_tiered);
+        unfit.is_none_or(|it| it == Unfit::Starting && self.purpose == Purpose::Request)
+    }
+
     /// Returns a partition's leader and the followers that could take over. A node that is down
     /// keeps its partitions, because it usually returns.
     fn successors(&self, partition: usize) -> (usize, impl Iterator<Item = usize>) {
-        let nodes = &self.partitions[partition].nodes;
+        let Partition { nodes, is_tiered, .. } = &self.partitions[partition];
         let is_up = self.nodes[nodes[0]].facts.is_up();
-        let able = nodes[1..].iter().filter(move |it| is_up && self.nodes[**it].facts.may_lead());
+        let able = nodes[1..].iter().filter(move |it| is_up && self.may_lead(**it, *is_tiered));
         (nodes[0], able.copied())
     }
 
@@ -90,7 +97,8 @@ impl Layout {
         for partition in self.partitions.iter().filter(|it| it.is_busy() && !it.nodes.is_empty()) {
             traffic[partition.nodes[0]] += partition.events_per_s;
         }
-        let leading = self.nodes.iter().filter(|node| node.facts.may_lead()).count().max(1);
+        let leading =
+            (0..self.nodes.len()).filter(|node| self.may_lead(*node, false)).count().max(1);
         let tolerance = traffic.iter().sum::<u64>() / leading as u64 / TRAFFIC_TOLERANCE;
         busy.sort_by_key(|partition| Reverse(self.partitions[*partition].events_per_s));
         let mut has_changed = true;

@@ -95,7 +95,7 @@ impl Cluster {
         for topic in &self.topics {
             layout.add_topic(false);
             for Placed { nodes, bytes, events_per_s, is_fixed } in topic {
-                let mut partition = Partition::new(0, *bytes);
+                let mut partition = Partition::new(0, Load { bytes: *bytes, is_tiered: false });
                 (partition.events_per_s, partition.is_fixed) = (*events_per_s, *is_fixed);
                 layout.add_partition(partition, nodes.iter().copied());
             }
@@ -130,7 +130,7 @@ impl Cluster {
         let mut total = 0;
         for _ in 0..PLANS_MAX {
             let mut layout = self.layout();
-            layout.balance(Room::Ample);
+            layout.balance(Purpose::Balance);
             match self.apply(&layout) {
                 (0, _) => return total,
                 (_, copied) => total += copied,
@@ -194,18 +194,18 @@ fn a_node_that_is_down_or_full_gets_new_partitions_only_if_it_must() {
 #[test]
 fn a_replacement_needs_a_live_node_with_room_and_prefers_another_rack() {
     let mut cluster = Cluster::new("xyxz").with_topic(10 * GIB, &[&[2, 1]]);
-    let replace = |cluster: &Cluster, room| {
+    let replace = |cluster: &Cluster, purpose| {
         let mut layout = cluster.layout();
-        layout.replace(0, 2, room, MoveReason::Replacement).then(|| layout.nodes_of(0))
+        layout.replace(0, 2, purpose, MoveReason::Replacement).then(|| layout.nodes_of(0))
     };
-    assert_eq!(replace(&cluster, Room::Safe), Some(vec![4, 1]));
+    assert_eq!(replace(&cluster, Purpose::Replacement), Some(vec![4, 1]));
     cluster.node(4).disk = Some(Disk { capacity_bytes: 100 * GIB, free_bytes: 25 * GIB });
-    assert_eq!(replace(&cluster, Room::Safe), Some(vec![3, 1]));
+    assert_eq!(replace(&cluster, Purpose::Replacement), Some(vec![3, 1]));
     cluster.node(3).down_for = Some(Duration::ZERO);
-    assert_eq!(replace(&cluster, Room::Safe), None);
-    assert_eq!(replace(&cluster, Room::Minimal), Some(vec![4, 1]));
+    assert_eq!(replace(&cluster, Purpose::Replacement), None);
+    assert_eq!(replace(&cluster, Purpose::Request), Some(vec![4, 1]));
     cluster.node(4).replicas_max = Some(0);
-    assert_eq!(replace(&cluster, Room::Minimal), None);
+    assert_eq!(replace(&cluster, Purpose::Request), None);
 }
 
 #[test]

@@ -1,11 +1,14 @@
 //! Chooses the voters of the metadata group, so that it survives the loss of any one rack.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::cluster::NodeId;
 
 /// More voters would slow down every change. Further nodes are learners.
 pub(crate) const VOTERS_MAX: usize = 5;
+/// With fewer voters, the group survives no failure.
+const VOTERS_MIN: usize = 3;
 
 /// A node that may vote.
 #[derive(Clone, Copy, Debug)]
@@ -16,15 +19,17 @@ pub(crate) struct Candidate<'a> {
     pub(crate) is_voter: bool,
     /// Whether it can vote now, or will probably be able to soon.
     pub(crate) is_available: bool,
+    /// Whether it is dead, and nothing but its vote keeps it from being replaced.
+    pub(crate) is_obsolete: bool,
 }
 
 /// Chooses among candidates in the order of their age, and changes as few voters as it can.
 ///
-/// The number of voters depends only on the racks. An outage therefore never shrinks the group, or
-/// gives one of three or more racks a majority.
+/// The group should survive the loss of any rack, and then as many further failures as possible. So
+/// a dead node loses its vote if the others are safer without it, but not if its rack needs it.
 pub(crate) fn choose_voters(candidates: &[Candidate<'_>]) -> BTreeSet<NodeId> {
     let mut preferred = candidates.to_vec();
-    preferred.sort_by_key(|it| (!it.is_available, !it.is_voter));
+    preferred.sort_by_key(|it| (!it.is_available, it.is_obsolete, !it.is_voter));
     let choose = |count: usize, per_rack_max: usize| {
         let mut chosen: Vec<&Candidate<'_>> = Vec::new();
         for candidate in &preferred {
@@ -36,14 +41,18 @@ pub(crate) fn choose_voters(candidates: &[Candidate<'_>]) -> BTreeSet<NodeId> {
         }
         (chosen.len() == count).then_some(chosen)
     };
-    let most = candidates.len().min(VOTERS_MAX);
-    let without_any_rack = (3..=most).rev().find_map(|count| choose(count, (count - 1) / 2));
-    // With fewer than three racks, one of them is always needed, so live voters matter more than an
-    // even spread.
-    let chosen = without_any_rack.or_else(|| {
-        let most_even_first = (1..=most).filter_map(|per_rack_max| choose(most, per_rack_max));
-        most_even_first.min_by_key(|chosen| chosen.iter().filter(|it| !it.is_available).count())
+    let counts = candidates.len().min(VOTERS_MIN)..=candidates.len().min(VOTERS_MAX);
+    let shapes =
+        counts.flat_map(|count| (1..=count).map(move |per_rack_max| (count, per_rack_max)));
+    let options = shapes.filter_map(|(count, per_rack)| Some((choose(count, per_rack)?, per_rack)));
+    let best = options.max_by_key(|(chosen, per_rack_max)| {
+        let count = chosen.len();
+        let available = chosen.iter().filter(|it| it.is_available).count();
+        let spare = available.cast_signed() - (count / 2 + 1).cast_signed();
+        let obsolete = chosen.iter().filter(|it| it.is_obsolete).count();
+        (2 * per_rack_max < count, spare, Reverse(obsolete), count, Reverse(*per_rack_max))
     });
+    let chosen = best.map(|(chosen, _)| chosen);
     chosen.into_iter().flatten().map(|it| it.id).collect()
 }
 
@@ -58,6 +67,7 @@ mod tests {
             rack: racks[index..=index].trim_matches('-'),
             is_voter: voters.contains(&id),
             is_available: !dead.contains(&id),
+            is_obsolete: false,
         };
         let candidates: Vec<_> = (0..racks.len()).zip(1..).map(candidate).collect();
         choose_voters(&candidates).into_iter().collect()
@@ -78,6 +88,15 @@ mod tests {
         assert_eq!(choose("-------", &[1, 2, 3, 4, 5], &[2, 6]), [1, 3, 4, 5, 7]);
         assert_eq!(choose("-------", &[1, 3, 4, 5, 7], &[]), [1, 3, 4, 5, 7]);
         assert_eq!(choose("---", &[1, 2, 3], &[2]), [1, 2, 3]);
+    }
+
+    #[test]
+    fn a_new_node_takes_a_dead_voters_place_instead_of_joining_it() {
+        assert_eq!(choose("----", &[1, 2, 3], &[1]), [2, 3, 4]);
+        assert_eq!(choose("aaaa", &[1, 2, 3, 4], &[1]), [2, 3, 4]);
+        assert_eq!(choose("abca", &[1, 2, 3], &[1]), [2, 3, 4]);
+        assert_eq!(choose("abcb", &[1, 2, 3], &[1]), [1, 2, 3], "rack b would have a majority");
+        assert_eq!(choose("-----", &[1, 2, 3, 4, 5], &[1]), [1, 2, 3, 4, 5]);
     }
 
     #[test]

@@ -519,6 +519,7 @@ pub(super) fn needed_level(command: &Command) -> u32 {
         | Command::SetVoters(_)
         | Command::SetMaintenance(_)
         | Command::ReassignPartitions(_) => BALANCE_LEVEL,
+        Command::MarkReplaced(_) => crate::cluster::metadata::REPLACED_LEVEL,
         Command::SetReplicationRates(_) => THROTTLE_LEVEL,
         Command::SetGroupConfig(change) => group_config::needed_level(change),
         Command::SetClusterConfig(_) => CLUSTER_CONFIG_LEVEL,

@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use highwater_wire::internal::ForgetTopics;
 use highwater_wire::internal::metadata_command::Command;
-use highwater_wire::internal::{ForgetTopics, GetFoundingStateRequest};
 use litemap::LiteMap;
 
 use super::commands::command;
@@ -96,8 +96,7 @@ impl Node {
         let requests = self.other_nodes().into_values().map(|address| {
             let cluster_id = &cluster_id;
             async move {
-                let request = GetFoundingStateRequest::default();
-                let response = self.inner.deps.calls.get_founding_state(&address, request).await;
+                let response = self.identify_peer(&address).await;
                 let response = response.ok().filter(|response| response.cluster_id == *cluster_id);
                 response.map_or(0, |response| response.clean_index)
             }

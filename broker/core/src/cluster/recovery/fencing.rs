@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_storage::StorageError;
-use highwater_wire::internal::{Fence, GetFoundingStateResponse, PeerBatch};
+use highwater_wire::internal::{Fence, PeerBatch};
 
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
+use crate::cluster::peer::PeerState;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 use crate::replica::unless_corrupt;
 
@@ -74,14 +75,14 @@ impl Node {
     pub(crate) async fn fetch_peer_states(
         &self,
         addresses: impl IntoIterator<Item = String>,
-    ) -> Vec<GetFoundingStateResponse> {
+    ) -> Vec<PeerState> {
         let own = &self.inner.config.internal_advertise;
         let others = addresses.into_iter().filter(|address| address != own);
         let requests: Vec<_> = others.map(|address| self.fetch_peer_state(address)).collect();
         join_all(requests).await.into_iter().flatten().collect()
     }
 
-    async fn fetch_peer_state(&self, address: String) -> Option<GetFoundingStateResponse> {
+    async fn fetch_peer_state(&self, address: String) -> Option<PeerState> {
         let response = self.inner.deps.calls.get_founding_state(&address, self.state_request());
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
         self.merge_peer_state(&response);
@@ -145,12 +146,9 @@ impl Node {
         Ok(unless_corrupt(self.engine().replica_of(raft_group))?.is_some_and(|id| id < first))
     }
 
-    /// Sets aside partition replicas that are fenced, or whose topics are unknown to the recovered
-    /// metadata. Returns whether none is left.
+    /// Sets aside partition replicas that are fenced, or whose topics the metadata no longer
+    /// knows. Returns whether none is left.
     pub(crate) async fn set_aside_abandoned(&self, metadata: &Metadata) -> bool {
-        if self.inner.fences.version() == 0 && metadata.id_floor == 0 {
-            return true;
-        }
         let engine = self.engine().clone();
         let Ok(on_disk) = self.run_blocking(move || engine.groups_on_disk()).await else {
             return false;
@@ -187,7 +185,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the local replica is fenced, or existed only in metadata that a recovery discarded.
+    /// Whether the local replica is fenced, or existed only in metadata that a recovery discarded,
+    /// or belongs to a topic whose tombstone expired while this node was replaced.
     /// After a conflict, the kept metadata may have issued the same IDs for something else.
     pub(crate) fn has_abandoned_replica(
         &self,
@@ -197,7 +196,10 @@ impl Node {
         if self.has_fenced_replica(raft_group)? {
             return Ok(true);
         }
-        if raft_group >= metadata.id_floor {
+        let is_forgotten = raft_group < metadata.next_group_id
+            && metadata.topics.partition(raft_group).is_none()
+            && self.is_caught_up();
+        if raft_group >= metadata.id_floor && !is_forgotten {
             return Ok(false);
         }
         if let Some((topic, number, partition)) = metadata.topics.locate(raft_group) {

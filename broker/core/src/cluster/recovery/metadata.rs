@@ -6,16 +6,17 @@
 
 use highwater_storage::Identity;
 use highwater_wire::internal::metadata_command::Command;
-use highwater_wire::internal::{GetFoundingStateResponse, JoinClusterResponse, RecoverMetadata};
+use highwater_wire::internal::{JoinClusterResponse, RecoverMetadata};
 
 use super::recovery_error;
-use crate::cluster::membership::majority::format_list;
 use crate::cluster::metadata::RECOVERY_LEVEL;
 use crate::cluster::node::Node;
+use crate::cluster::peer::PeerState;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::recovery::repair::RepairError;
 use crate::cluster::{METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
+use crate::findings::format_list;
 
 impl Node {
     /// Fails if any running node is too old to support the recovery.
@@ -85,12 +86,19 @@ impl Node {
 
     /// Replaces this node's metadata replica if a recovery elsewhere has assigned it a newer one.
     async fn follow_recovered_metadata(&self) -> Result<(), String> {
-        // If the replica is too corrupt to read its id, `repair` replaces it.
-        let Ok(Some(own)) = self.engine().replica_of(METADATA_GROUP) else { return Ok(()) };
+        let own = self.engine().replica_of(METADATA_GROUP).ok().flatten().unwrap_or(0);
         let id_floor = self.inner.fences.get(METADATA_GROUP).first_replica_id;
         if id_floor > 0 && own >= id_floor && self.metadata_leader() != 0 {
             return Ok(());
         }
+        self.adopt_assigned_metadata_replica().await
+    }
+
+    /// Replaces this node's metadata replica if the cluster has assigned it a newer one, as it does
+    /// after a recovery, and when a replaced node returns.
+    pub(in crate::cluster) async fn adopt_assigned_metadata_replica(&self) -> Result<(), String> {
+        // If the replica is too corrupt to read its id, `repair` replaces it.
+        let Ok(Some(own)) = self.engine().replica_of(METADATA_GROUP) else { return Ok(()) };
         let responses = self.fetch_peer_states(self.other_nodes().into_values()).await;
         let assigned = responses.into_iter().filter_map(|response| self.assigned_replica(response));
         let newest =
@@ -117,7 +125,7 @@ impl Node {
     }
 
     /// Returns the metadata replica that the responding node's metadata assigns to this node.
-    fn assigned_replica(&self, response: GetFoundingStateResponse) -> Option<JoinClusterResponse> {
+    fn assigned_replica(&self, response: PeerState) -> Option<JoinClusterResponse> {
         let Identity { cluster_id, incarnation, .. } = self.inner.membership.identity();
         let mut nodes = response.nodes.iter();
         let own = nodes.find(|node| node.id == self.id() && node.incarnation == incarnation)?;

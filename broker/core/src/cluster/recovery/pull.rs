@@ -95,6 +95,7 @@ impl Node {
             .ok_or_else(|| not_ready(format!("no replica of group {group} is in service here")))?;
         let bytes_max = request.bytes_max.min(CHUNK_BYTES);
         let data = handle.read_compacted(request.file, request.from, bytes_max)?;
+        self.inner.moves.record_copy(group, self.inner.deps.clock.monotonic());
         let replaced_error =
             || not_ready(format!("file {} of group {group} was replaced", request.file));
         Ok(ReadCompactedResponse { data: data.ok_or_else(replaced_error)? })

@@ -113,7 +113,7 @@ impl Node {
         tracing::warn!(
             lost,
             new,
-            "replacing this node's metadata replica, which is unrepairable or predates a recovery"
+            "replacing this node's metadata replica, which is unrepairable or obsolete"
         );
         Ok(())
     }

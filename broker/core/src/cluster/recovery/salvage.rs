@@ -6,7 +6,7 @@ use highwater_wire::timestamp::rfc3339;
 use highwater_wire::v1::LostOffsets;
 
 use super::uploads::plan::RecoveryPlan;
-use crate::cluster::membership::majority::format_list;
+use crate::findings::format_list;
 
 /// The most ranges that a warning names.
 const RANGES_NAMED_MAX: usize = 8;

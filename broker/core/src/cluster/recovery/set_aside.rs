@@ -1,5 +1,5 @@
-//! Lists and reads the copies that were set aside on any node, so that an operator can publish the
-//! events that a recovery has given up.
+//! Lists, reads and deletes the copies that were set aside on any node, so that an operator can
+//! publish the events that a recovery has given up.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use highwater_wire::v1;
 
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
+use crate::cluster::peer::PeerError;
 use crate::cluster::view::TopicView;
 use crate::cluster::{METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
@@ -50,6 +51,40 @@ impl SetAsideCopies<'_> {
         page.ok_or_else(|| BrokerError::Internal(format!("node {node} has sent no page")))
     }
 
+    /// Deletes copies on any node, and returns how many.
+    pub async fn delete(self, request: v1::DeleteSetAsideRequest) -> Result<u32, BrokerError> {
+        Ok(self.call(request.node_id, Request::Delete(request)).await?.deleted)
+    }
+
+    async fn delete_here(self, directories: Vec<String>) -> Result<u32, BrokerError> {
+        let (node, engine) = (self.0, self.0.engine().clone());
+        let failed = |error: StorageError| BrokerError::Internal(error.to_string());
+        let mut copies =
+            node.run_blocking(move || engine.set_aside_directories()).await.map_err(failed)?;
+        // The client's text never becomes a path.
+        if let Some(unknown) =
+            directories.iter().find(|it| copies.iter().all(|(_, own)| own != *it))
+        {
+            let why = format!("node {} has set aside no copy in {unknown:?}", node.id());
+            return Err(invalid("directories", why));
+        }
+        copies.retain(|(_, directory)| directories.is_empty() || directories.contains(directory));
+        node.confirm_metadata().await?;
+        for (group, directory) in &copies {
+            let exists = node.metadata().topics.partition(*group).is_some();
+            if exists && let Err(why) = node.check_quorum_with_retries(*group, &[]).await {
+                let why = format!("a recovery may need the copy in {directory}: {why}");
+                return Err(invalid("directories", why));
+            }
+        }
+        let (engine, count) = (node.engine().clone(), copies.len());
+        let delete = move || copies.iter().try_for_each(|(_, it)| engine.delete_set_aside(it));
+        node.run_blocking(delete).await.map_err(failed)?;
+        let node = node.clone();
+        self.0.run_blocking(move || node.measure_set_aside()).await;
+        Ok(u32::try_from(count).unwrap_or(u32::MAX))
+    }
+
     async fn call(
         self,
         node: NodeId,
@@ -68,6 +103,9 @@ impl SetAsideCopies<'_> {
         }
         let response = self.0.inner.deps.calls.inspect_set_aside(&address, request);
         match tokio::time::timeout(RESPONSE_TIMEOUT, response).await {
+            Ok(Err(PeerError::Refused { reason, message, .. })) if reason == "INVALID_ARGUMENT" => {
+                Err(invalid(&format!("node {node}"), message))
+            }
             Ok(response) => response.map_err(|error| unavailable(format!("has failed: {error}"))),
             Err(_) => Err(unavailable("did not respond".into())),
         }
@@ -78,6 +116,10 @@ impl SetAsideCopies<'_> {
         self,
         request: InspectSetAsideRequest,
     ) -> Result<InspectSetAsideResponse, BrokerError> {
+        if let Some(Request::Delete(delete)) = request.request {
+            let deleted = self.delete_here(delete.directories).await?;
+            return Ok(InspectSetAsideResponse { deleted, ..Default::default() });
+        }
         let node = self.0.clone();
         self.0.run_blocking(move || inspect(&node, request.request)).await
     }
@@ -123,7 +165,7 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
             let page = response.read.insert(v1::ReadSetAsideResponse::default());
             (page.batches, page.next_offset) = (batches, next_offset.map(u64::cast_signed));
         }
-        None => return Err(invalid("request", "is required".into())),
+        Some(Request::Delete(_)) | None => return Err(invalid("request", "is required".into())),
     }
     Ok(response)
 }

@@ -48,7 +48,7 @@ impl Controller {
         let voters: BTreeSet<NodeId> = voters.into_values().collect();
         let followers =
             voters.iter().chain(learners.values()).chain(&world.voters).copied().collect();
-        let is_caught_up = |node: &NodeId| world.is_up(*node) && !world.machines[*node].is_stalled;
+        let is_caught_up = |node: &NodeId| world.is_up(*node) && world.machines[*node].can_write();
         let behind = voters.difference(&world.voters).filter(|node| !is_caught_up(node));
         let behind: Vec<_> =
             behind.map(|node| world.metadata.nodes[node].metadata_replica_id).collect();
@@ -86,6 +86,16 @@ impl Controller {
                 assert!(world.is_leaving(node_id), "C6: the controller removes node {node_id}");
                 world.record("nodes retired", node_id);
                 world.commit(Command::RetireNode(RetireNode { node_id }));
+                world.machines.stable_steps = 0;
+            }
+            Some(MemberAction::MarkReplaced(node)) => {
+                assert!(!world.is_up(node), "C8: node {node} is replaced while it runs");
+                assert!(
+                    !world.voters.contains(&node),
+                    "C8: node {node} is replaced while it votes"
+                );
+                world.record("nodes replaced", node);
+                world.commit(Command::MarkReplaced(node));
                 world.machines.stable_steps = 0;
             }
             None => {}

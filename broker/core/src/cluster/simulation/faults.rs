@@ -13,9 +13,9 @@ use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 
 use super::controller::start_moves;
 use super::logs::Log;
-use super::machines::BrokenLink;
+use super::machines::{BrokenLink, Defect};
 use super::oracle::{Oracle, Starter};
-use super::world::{INTERNAL_REPLICAS, World};
+use super::world::{GIB, INTERNAL_REPLICAS, LEVEL, World};
 use crate::cluster::NodeId;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::placement::moves::{Balancer, Move, cause};
@@ -39,7 +39,8 @@ pub(super) fn create_first_topics(world: &mut World) {
 
 pub(super) fn inject(world: &mut World, oracle: &mut Oracle) {
     if world.random.random_ratio(1, FAULT_STEPS) {
-        inject_fault(world);
+        let seconds = *[15, 40, 100, 200, 400, 1_200].choose(&mut world.random).unwrap();
+        inject_fault(world, world.now + seconds);
     }
     if world.leader.is_some() && world.random.random_ratio(1, COMMAND_STEPS) {
         run_command(world, oracle);
@@ -65,11 +66,11 @@ fn victim(world: &mut World) -> NodeId {
     chosen.unwrap_or_else(|| some_member(world))
 }
 
-fn inject_fault(world: &mut World) {
-    let (node, now) = (victim(world), world.now);
-    let until = now + *[15, 40, 100, 200, 400, 1_200].choose(&mut world.random).unwrap();
+/// Injects a fault that ends at `until`, unless it loses a node for good.
+pub(super) fn inject_fault(world: &mut World, until: u64) {
+    let node = victim(world);
     let others: Vec<NodeId> = world.members().filter(|it| *it != node).collect();
-    match world.random.random_range(0..20) {
+    match world.random.random_range(0..25) {
         0..4 => stop(world, "nodes stopped", &[node], until),
         4..6 => stop(world, "nodes lost", &[node], FOREVER),
         6..8 => {
@@ -106,11 +107,23 @@ fn inject_fault(world: &mut World) {
             machine.foreign_until = until + 300;
             world.record("disks filled", format!("{node} until {}", until + 300));
         }
+        18..23 => add_defect(world, node, until + 300),
         _ => {
             world.leader = None;
             world.record("metadata leaders deposed", "");
         }
     }
+}
+
+fn add_defect(world: &mut World, node: NodeId, until: u64) {
+    let defects = [
+        (Defect::Crashes, "nodes that crash-loop"),
+        (Defect::NoListener, "nodes without a listener"),
+        (Defect::FailsWrites, "nodes that fail every write"),
+    ];
+    let (defect, event) = *defects.choose(&mut world.random).unwrap();
+    (world.machines[node].defect, world.machines[node].defect_until) = (Some(defect), until);
+    world.record(event, format!("{node} until {until}"));
 }
 
 fn stop(world: &mut World, event: &'static str, nodes: &[NodeId], until: u64) {
@@ -141,7 +154,13 @@ fn run_command(world: &mut World, oracle: &mut Oracle) {
     match world.random.random_range(0..24) {
         0..4 => create_random_topic(world),
         4 => delete_topic(world),
-        5..9 if world.members().count() < MEMBERS_MAX => join(world),
+        5..9 if world.members().count() < MEMBERS_MAX => {
+            let rack = world.racks.choose(&mut world.random).copied();
+            let node = join(world, rack);
+            if world.random.random_ratio(1, 4) {
+                add_defect(world, node, world.now + 1_200);
+            }
+        }
         9..12 => remove_or_keep(world, node_id),
         12..14 => assign_partition(world, oracle),
         14 => {
@@ -175,18 +194,33 @@ pub(super) fn resume_balancing(world: &mut World) {
     if std::mem::take(&mut world.is_upgrading) {
         world.record("upgrades finalized", "");
         let node_ids = world.members().collect();
-        world.commit(Command::RaiseFeatureLevel(RaiseFeatureLevel { to: BALANCE_LEVEL, node_ids }));
+        world.commit(Command::RaiseFeatureLevel(RaiseFeatureLevel { to: LEVEL, node_ids }));
     } else if !world.metadata.balance.is_on {
         world.record("balancing turned on", "");
         world.commit(Command::SetBalancing(true));
     }
 }
 
-fn join(world: &mut World) {
-    let rack = world.racks.choose(&mut world.random).copied();
+fn join(world: &mut World, rack: Option<char>) -> NodeId {
     let member = world.install_machine(rack);
-    world.record("nodes joined", member.node_id);
+    let node = member.node_id;
+    world.record("nodes joined", node);
     world.commit(Command::JoinNode(JoinNode { node: Some(member) }));
+    node
+}
+
+/// Adds a machine with room for every partition.
+pub(super) fn join_large(world: &mut World, rack: Option<char>) -> NodeId {
+    let node = join(world, rack);
+    (world.machines[node].capacity_bytes, world.machines[node].replicas_max) = (400 * GIB, 10_000);
+    node
+}
+
+/// Loses a machine for good, and adds one to its rack.
+pub(super) fn replace(world: &mut World, old: NodeId) {
+    let new = join_large(world, world.machines[old].rack);
+    world.machines[old].downtime = world.now..FOREVER;
+    world.record("machines replaced", format!("{old} by {new}"));
 }
 
 fn remove_or_keep(world: &mut World, node: NodeId) {
@@ -233,7 +267,7 @@ fn create_topic(
     replicas: usize,
     is_pinned: bool,
 ) {
-    let replicas = replicas.min(world.staying().count());
+    let replicas = replicas.max(world.replicas_min).min(world.staying().count());
     let assigned = if is_pinned { partitions } else { 0 };
     let assignment: Vec<_> = (0..assigned).map(|_| some_nodes(world, replicas)).collect();
     let state = world.cluster_state(world.leader.unwrap(), &Arc::default(), false);
@@ -284,18 +318,21 @@ fn assign_partition(world: &mut World, oracle: &mut Oracle) {
     }
 }
 
-/// Ends the growth of the partitions, and all faults but some lost nodes.
+/// Ends the growth of the partitions, and all faults but some lost and defective nodes.
 pub(super) fn end(world: &mut World) {
     let now = world.now;
     world.record("faults ended", "");
     world.machines.broken_links.clear();
     world.logs.values_mut().for_each(|log| log.bytes_max = log.bytes);
-    let is_lost = |node: &&NodeId| world.machines[**node].downtime.end == FOREVER;
+    let is_lost = |node: &&NodeId| {
+        world.machines[**node].downtime.end == FOREVER || world.machines[**node].defect.is_some()
+    };
     let has_majority = 2 * world.voters.iter().filter(is_lost).count() < world.voters.len();
     let stay_lost = has_majority && world.random.random();
     for node in world.machines.ids() {
         let machine = &mut world.machines[node];
         (machine.stalled_until, machine.foreign_until) = (0, 0);
+        machine.defect_until = if stay_lost { FOREVER } else { 0 };
         if machine.downtime.end != FOREVER || !stay_lost {
             machine.downtime.end = machine.downtime.end.min(now);
         }

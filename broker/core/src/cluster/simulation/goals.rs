@@ -145,6 +145,10 @@ pub(super) fn check_rest(world: &mut World) {
             world.partitions_on(node).next().is_some() || world.metadata.has_replicas_on(node);
         assert!(is_needed, "C5: node {node} is empty, but has not left");
     }
+    check_survives_any_node(world);
+    if world.members().any(|it| world.is_up(it) && !world.is_fit(it) && !world.is_leaving(it)) {
+        return world.counters.count("runs that end with an unfit node");
+    }
     if world.members().any(|it| !world.is_up(it) && world.partitions_on(it).next().is_some()) {
         return world.counters.count("runs that end waiting for an operator");
     }
@@ -157,6 +161,30 @@ pub(super) fn check_rest(world: &mut World) {
     }
 }
 
+/// C8: unless the operator must decide, the metadata group needs no single node, and no dead node is
+/// a member for nothing. [`check_repaired`] covers the partitions.
+fn check_survives_any_node(world: &World) {
+    let is_rack_up =
+        |node| world.in_rack_of(node, world.members().filter(|it| world.is_fit(*it))) > 0;
+    // A dead node may keep its vote for a rack that has no other.
+    let is_kept = |node: &NodeId| world.machines[*node].rack.is_some() && !is_rack_up(*node);
+    if world.voters.iter().any(is_kept) {
+        return;
+    }
+    let live =
+        world.voters.iter().filter(|it| world.is_up(**it) && world.machines[**it].can_write());
+    assert!(
+        live.count() > world.voters.len() / 2 + 1
+            || world.members().filter(|it| world.is_fit(*it)).count() < 3,
+        "C8: the metadata group does not survive the loss of a node"
+    );
+    let is_needed = |node| {
+        world.is_up(node) || world.metadata.has_replicas_on(node) || world.voters.contains(&node)
+    };
+    let obsolete = world.members().find(|it| !is_needed(*it));
+    assert!(obsolete.is_none(), "C8: node {obsolete:?} is dead and empty, but still a member");
+}
+
 /// Returns the nodes that could take another replica of a partition.
 fn destinations(world: &World, partition: &PartitionView) -> impl Iterator<Item = NodeId> {
     let is_free = |node: &NodeId| partition.target_nodes().all(|it| it != *node);
@@ -165,7 +193,7 @@ fn destinations(world: &World, partition: &PartitionView) -> impl Iterator<Item 
 }
 
 fn check_repaired(world: &World, topic: &TopicView, partition: &PartitionView) {
-    if !has_live_majority(world, partition) {
+    if !has_live_majority(world, partition) || world.logs[&partition.group].leader.is_none() {
         return;
     }
     let group = partition.group;

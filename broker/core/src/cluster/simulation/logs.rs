@@ -6,7 +6,9 @@ use std::sync::Arc;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{FinishReassignment, ReplicaLoad};
 
+use super::machines::Defect;
 use super::world::{World, nodes_of};
+use crate::cluster::placement::ClusterState;
 use crate::cluster::placement::leadership::Abdication;
 use crate::cluster::{GroupId, NodeId, PartitionView};
 
@@ -35,6 +37,13 @@ impl Log {
     pub(super) fn lacking_on(&self, node: NodeId) -> u64 {
         self.bytes - self.copies.get(&node).copied().unwrap_or(0)
     }
+
+    /// Whether a node's replica is open, has every event, and responds to the leader.
+    pub(super) fn is_in_sync(&self, world: &World, node: NodeId) -> bool {
+        self.leader.is_some_and(|leader| world.machines.are_connected(leader, node))
+            && self.lacking_on(node) == 0
+            && !world.machines[node].has(Defect::FailsWrites)
+    }
 }
 
 /// The bytes that each node may still send, and receive, for new replicas in this step.
@@ -50,13 +59,14 @@ pub(super) fn step(world: &mut World, seconds: u64) -> Vec<PartitionView> {
     let allowance = || world.members().map(|node| (node, bytes)).collect();
     let mut allowances = Allowances { sending: allowance(), receiving: allowance() };
     let abdications = world.members().filter_map(|node| Some((node, abdication(world, node)?)));
-    let (abdications, mut finished) = (abdications.collect(), Vec::new());
+    let (mut views, abdications, mut finished) =
+        (BTreeMap::new(), abdications.collect(), Vec::new());
     let mut logs = std::mem::take(&mut world.logs);
     logs.retain(|group, log| {
         let partition = metadata.topics.partition(*group);
         delete_removed_copies(world, log, partition);
         let Some(partition) = partition else { return !log.copies.is_empty() };
-        choose_leader(world, log, partition, &abdications);
+        choose_leader(world, log, partition, &mut views, &abdications);
         if let Some(leader) = log.leader {
             replicate(world, log, partition, leader, seconds);
             if !partition.target.is_empty() && copy(world, log, partition, leader, &mut allowances)
@@ -103,6 +113,7 @@ fn choose_leader(
     world: &mut World,
     log: &mut Log,
     partition: &PartitionView,
+    views: &mut BTreeMap<NodeId, ClusterState>,
     abdications: &BTreeMap<NodeId, Abdication>,
 ) {
     let voters = || nodes_of(&partition.replicas);
@@ -111,31 +122,40 @@ fn choose_leader(
     // An election does not ask whether its winner can serve.
     log.leader = current.or_else(|| voters().find(may_lead));
     let Some(leader) = log.leader else { return };
-    let is_in_sync = |node| world.machines.are_connected(leader, node) && log.lacking_on(node) == 0;
+    let is_in_sync = |node| log.is_in_sync(world, node);
     let is_able = |node| !abdications.contains_key(&node) && is_in_sync(node);
     let preferred = partition.replicas[0].1;
-    if let Some(reason) = abdications.get(&leader) {
+    if leader == preferred && world.is_fit(leader) && !abdications.contains_key(&leader) {
+        // Views are slow to compute.
+        return;
+    }
+    let view = || world.cluster_state(leader, &Arc::default(), false);
+    let view = &*views.entry(leader).or_insert_with(view);
+    if let Some(reason) = abdications.get(&leader).copied().or(view.unfit_abdication(leader)) {
         let turn = usize::try_from(partition.group).unwrap();
         let only_follows = |node| {
             let is_resting = matches!(
                 abdications.get(&node),
                 Some(Abdication::Maintenance | Abdication::Removal)
             );
-            is_resting && is_in_sync(node)
+            is_able(node) || (is_resting && is_in_sync(node))
         };
         let voters: Vec<NodeId> = voters().collect();
-        if let Some(successor) = reason.successor(&voters, is_able, only_follows, turn) {
+        let able = voters.iter().copied().filter(|node| is_able(*node));
+        let fittest = view.fittest(able, (leader, reason), partition.group);
+        let is_fittest = |node| fittest.contains(&node);
+        if let Some(successor) = reason.successor(&voters, is_fittest, only_follows, turn) {
             log.leader = Some(successor);
             world.counters.count("leaderships given up");
         }
-    } else if leader != preferred && is_able(preferred) {
+    } else if is_able(preferred) && view.is_as_fit_to_lead(preferred, leader, partition.group) {
         log.leader = Some(preferred);
     }
 }
 
 /// Copies at most `bytes_max` to a node, and returns how much it has copied.
 fn store(world: &mut World, log: &mut Log, leader: NodeId, node: NodeId, bytes_max: u64) -> u64 {
-    if !world.machines.are_connected(leader, node) || world.machines[node].is_stalled {
+    if !world.machines.are_connected(leader, node) || !world.machines[node].can_write() {
         return 0;
     }
     let (machine, copy) = (&mut world.machines[node], log.copies.entry(node).or_default());
@@ -179,7 +199,7 @@ fn copy(
         world.counters.add("bytes copied", bytes);
         is_complete &= log.lacking_on(*node) == 0
             && world.machines.are_connected(leader, *node)
-            && !world.machines[*node].is_stalled;
+            && world.machines[*node].can_write();
     }
     is_complete
         && world.machines.has_quorum(leader, nodes_of(&partition.target))

@@ -5,13 +5,26 @@ use std::sync::Arc;
 
 use highwater_wire::internal::{NodeStatus, SilentPeer};
 
+use super::STEP_S;
 use crate::cluster::NodeId;
+use crate::cluster::peers::stability::Stability;
 use crate::cluster::peers::statuses::NodeStatuses;
 
 /// A disk with less free space reports that it is full.
 const FULL_BYTES: u64 = 128 << 20;
 /// The time until a relay replaces a broken link.
 const RELAY_AFTER_S: u64 = 10;
+/// The Kafka listener that clients use.
+pub(super) const KAFKA_LISTENER: &str = "kafka:default";
+
+/// A fault of a machine that still sends messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Defect {
+    /// Its process crashes one step after each start.
+    Crashes,
+    NoListener,
+    FailsWrites,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Route {
@@ -37,6 +50,12 @@ pub(super) struct Machine {
     pub(super) replicas_max: usize,
     /// Its last downtime, at whose end its process starts.
     pub(super) downtime: Range<u64>,
+    pub(super) boot_counter: u64,
+    /// Whether its first run founded the cluster.
+    pub(super) is_founder: bool,
+    pub(super) defect: Option<Defect>,
+    pub(super) defect_until: u64,
+    pub(super) stability: Stability,
     pub(super) stalled_until: u64,
     /// The space that another program takes, and until when.
     pub(super) foreign_bytes: u64,
@@ -72,7 +91,34 @@ impl Machine {
     }
 
     pub(super) fn can_store(&self) -> bool {
-        self.is_running && !self.is_stalled && !self.is_full()
+        self.can_write() && !self.is_full()
+    }
+
+    /// Whether its replicas acknowledge entries, for which a full disk keeps a reserve.
+    pub(super) fn can_write(&self) -> bool {
+        self.is_running && !self.is_stalled && !self.has(Defect::FailsWrites)
+    }
+
+    pub(super) fn has(&self, defect: Defect) -> bool {
+        self.defect == Some(defect)
+    }
+
+    /// Returns for how long its process has run.
+    pub(super) fn uptime(&self, now: u64) -> u64 {
+        now.saturating_sub(self.downtime.end)
+    }
+
+    /// Stops or restarts its process, as its defect requires for a step of `seconds`.
+    pub(super) fn apply_defect(&mut self, now: u64, seconds: u64) {
+        if now >= self.defect_until {
+            self.defect = None;
+        }
+        // A long step is too coarse to show its short runs.
+        if self.has(Defect::Crashes) && self.is_running {
+            self.downtime = now..now + 2 * STEP_S;
+        } else if self.has(Defect::Crashes) && seconds > STEP_S {
+            self.downtime.end = self.downtime.end.max(now + 1);
+        }
     }
 
     /// Returns the share of its disk that would be used with `bytes` more.
@@ -151,10 +197,21 @@ impl Machines {
         self.reaches(a, b) && self.reaches(b, a)
     }
 
+    /// Whether requests between two nodes would get responses without the `stopped` one.
+    pub(super) fn are_connected_without(&self, a: NodeId, b: NodeId, stopped: NodeId) -> bool {
+        let is_direct = |from, to| self.reaches(from, to) && !self.is_relayed(from, to);
+        let reaches = |from, to| {
+            let relays = |it| it != stopped && is_direct(from, it) && is_direct(it, to);
+            is_direct(from, to) || (self.reaches(from, to) && self.ids().any(relays))
+        };
+        a != stopped && b != stopped && reaches(a, b) && reaches(b, a)
+    }
+
     /// Whether a majority of `voters` can acknowledge the entries of `leader`.
     pub(super) fn has_quorum(&self, leader: NodeId, voters: impl Iterator<Item = NodeId>) -> bool {
-        let acknowledges = |node| self.are_connected(leader, node) && !self[node].is_stalled;
-        voters.map(|node| if acknowledges(node) { 1 } else { -1 }).sum::<i32>() > 0
+        let acknowledges = |node| self.are_connected(leader, node) && self[node].can_write();
+        !self[leader].has(Defect::FailsWrites)
+            && voters.map(|node| if acknowledges(node) { 1 } else { -1 }).sum::<i32>() > 0
     }
 
     /// Starts and ends faults, and lets the `members` exchange messages.
@@ -163,7 +220,11 @@ impl Machines {
         let mut started = Vec::new();
         for (node, machine) in (1..).zip(&mut self.all) {
             let is_running = members.contains(&node) && !machine.downtime.contains(&now);
-            started.extend((is_running && !machine.is_running).then_some(node));
+            if is_running && !machine.is_running {
+                machine.boot_counter += 1;
+                machine.stability = Stability::default();
+                started.push(node);
+            }
             (machine.is_running, machine.is_stalled) = (is_running, now < machine.stalled_until);
             if now >= machine.foreign_until {
                 machine.foreign_bytes = 0;
@@ -185,7 +246,8 @@ impl Machines {
         }
         for &node in members {
             let status = Arc::new(self.measure(node, now, members));
-            let disk_faults = |it: &NodeStatus| (it.is_disk_full, it.is_disk_stalled);
+            let disk_faults =
+                |it: &NodeStatus| (it.is_disk_full, it.is_disk_stalled, it.cannot_create_replicas);
             if disk_faults(&status) != disk_faults(&self[node].status) {
                 self.stable_steps = 0;
             }
@@ -217,7 +279,13 @@ impl Machines {
             let silent_ms = (now - last_at.unwrap_or(started_at)) * 1_000;
             SilentPeer { node_id, silent_ms, is_since_start: last_at.is_none() }
         });
+        let has_founded = machine.is_founder && machine.boot_counter == 1;
+        let listener = (!machine.has(Defect::NoListener)).then(|| KAFKA_LISTENER.to_owned());
         NodeStatus {
+            uptime_ms: (!has_founded).then_some(machine.uptime(now) * 1_000),
+            boot_counter: machine.boot_counter,
+            cannot_create_replicas: machine.has(Defect::FailsWrites),
+            used_listeners: Vec::from_iter(listener),
             silent: silent.collect(),
             relayed_node_ids: members.filter(|peer| self.is_relayed(node, *peer)).collect(),
             disk_capacity_bytes: machine.capacity_bytes,

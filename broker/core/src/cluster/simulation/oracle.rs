@@ -1,4 +1,4 @@
-//! Checks C1 to C6 against the true state of the world, without the product's predicates.
+//! Checks C1 to C7 against the true state of the world, without the product's predicates.
 //!
 //! A rule about what may start is checked on each change of the metadata. A rule about what must
 //! happen is a [`Concern`], which may last only until its deadline.
@@ -10,11 +10,13 @@ use highwater_wire::v1::MoveReason;
 
 use super::STEP_S;
 use super::logs::UNCONFIRMED_AFTER_S;
-use super::world::{World, nodes_of};
+use super::machines::Defect;
+use super::world::{PROBATION_S_MAX, World, nodes_of};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::placement::moves::Move;
-use crate::cluster::{GroupId, NodeId, PartitionView, Urgency};
+use crate::cluster::{GroupId, NodeId, PartitionView};
+use crate::findings::{Kind, Severity};
 
 /// With fewer moves in progress, the controller has a free slot.
 const SLOTS: usize = 64;
@@ -70,7 +72,7 @@ pub(super) struct Oracle {
     moves: BTreeMap<GroupId, Started>,
     /// When a replica left a node for balance.
     departures: BTreeMap<(GroupId, NodeId), u64>,
-    /// When each node was last connected to a metadata leader.
+    /// When each node was last connected to a metadata leader, and past any probation.
     up_at: BTreeMap<NodeId, u64>,
     /// The consecutive plans of which no repair started, although there were slots.
     futile_plans: u32,
@@ -82,7 +84,9 @@ impl Oracle {
             super::health::check(world);
         }
         let Some(leader) = world.leader else { return };
-        self.up_at.extend(world.members().filter(|it| world.is_up(*it)).map(|it| (it, world.now)));
+        let has_run = |it: &NodeId| world.machines[*it].uptime(world.now) >= PROBATION_S_MAX;
+        let up = world.members().filter(|it| world.is_up(*it)).filter(has_run);
+        self.up_at.extend(up.map(|it| (it, world.now)));
         let mut current = vote_concerns(world);
         let may_balance = Self::may_balance(world);
         for partition in world.metadata.topics.partitions() {
@@ -101,6 +105,9 @@ impl Oracle {
                 "{invariant}: {concern:?} has lasted for {seconds} s"
             );
         }
+        if world.now.is_multiple_of(60) && world.machines.stable_steps >= 2 {
+            super::verdicts::check(world, leader);
+        }
         if world.now.is_multiple_of(300) {
             check_report(world, leader);
         }
@@ -111,7 +118,8 @@ impl Oracle {
         let is_settled = |node| {
             let is_replaced =
                 || is_surely_overdue(world, node) && world.partitions_on(node).next().is_none();
-            !world.is_in_maintenance(node) && (world.is_up(node) || is_replaced())
+            let is_up = world.is_up(node) && !world.machines[node].has(Defect::Crashes);
+            !world.is_in_maintenance(node) && (is_up || is_replaced())
         };
         world.metadata.balance.is_on
             && !world.is_upgrading
@@ -206,6 +214,8 @@ impl Oracle {
         assert!(has_live_majority(world, old), "C6: #{group} is rebuilt without a live majority");
         assert!(!has_wide_outage(world), "C6: #{group} is rebuilt during a wide outage");
         for &node in added {
+            let is_fit = !is_on_probation(world, node);
+            assert!(is_fit, "C7: #{group} is rebuilt on node {node}, which has only just started");
             // An operator's removal may start right after it, and fill the disk further.
             let share =
                 expected_use(world, node, group, |reason| reason == MoveReason::Replacement);
@@ -228,7 +238,12 @@ impl Oracle {
         let pairs = |it: &PartitionView| world.rack_pairs(&it.target_nodes().collect::<Vec<_>>());
         let (before, after) = (pairs(change.old), pairs(change.new));
         assert!(after <= before, "C1: balancing puts more replicas of #{group} into one rack");
-        for node in change.added.iter().filter(|_| after == before) {
+        for &node in &change.added {
+            let is_fit = world.has_listener(node) && !is_on_probation(world, node);
+            assert!(is_fit, "C7: balancing gives #{group} to node {node}, which is unfit");
+        }
+        let frees_space = world.metadata.balance.cause(group).reason() == MoveReason::FreeSpace;
+        for node in change.added.iter().filter(|_| after == before && !frees_space) {
             let away_s = self.departures.get(&(group, *node)).map(|at| world.now - at);
             assert!(
                 away_s.is_none_or(|it| it >= 3_600),
@@ -316,7 +331,7 @@ fn check_destinations(world: &World, Change { old, new, added, .. }: &Change<'_>
         let machine = &world.machines[node];
         let was_impaired = [&machine.sent_status, &machine.status]
             .iter()
-            .all(|it| it.is_disk_full || it.is_disk_stalled);
+            .all(|it| it.is_disk_full || it.is_disk_stalled || it.cannot_create_replicas);
         let is_able = world.is_up(node) && !was_impaired && !world.is_leaving(node);
         assert!(is_able, "C4: #{group} moves to node {node}, which cannot store it");
         assert!(
@@ -345,6 +360,8 @@ fn expected_use(
         let is_new = nodes_of(&partition.replicas).all(|it| it != node);
         let size = match size {
             Some(size) if is_new => size,
+            // A recovery needs a new replica for a partition whose nodes are all given up.
+            None if nodes_of(&partition.replicas).all(|it| world.is_leaving(it)) => 0,
             None if partition.group == group => log.bytes,
             _ => 0,
         };
@@ -359,16 +376,29 @@ fn expected_use(
     used_bytes as f64 / machine.capacity_bytes as f64
 }
 
+/// Whether a node cannot be past its probation.
+fn is_on_probation(world: &World, node: NodeId) -> bool {
+    let machine = &world.machines[node];
+    machine.status.uptime_ms.is_some()
+        && machine.uptime(world.now) < world.policy.probation.as_secs()
+}
+
 pub(super) fn has_live_majority(world: &World, partition: &PartitionView) -> bool {
     2 * nodes_of(&partition.replicas).filter(|it| world.is_up(*it)).count()
         > partition.replicas.len()
 }
 
-/// Whether a whole rack, or more than a third of the nodes, is down.
+/// Whether a whole rack, or more than a third of the nodes, is down. Only nodes with replicas count
+/// as down, and one node is no rack beside three others.
 pub(super) fn has_wide_outage(world: &World) -> bool {
-    let (up, down): (Vec<_>, Vec<_>) = world.staying().partition(|it| world.is_up(*it));
+    let (up, mut down): (Vec<_>, Vec<_>) = world.staying().partition(|it| world.is_up(*it));
+    down.retain(|it| world.partitions_on(*it).next().is_some());
+    let is_first = |at: &usize| world.in_rack_of(up[*at], up[..*at].iter().copied()) == 0;
+    let live_racks = (0..up.len()).filter(is_first).count();
     let is_rack_down = |node: &NodeId| {
-        world.machines[*node].rack.is_some() && world.in_rack_of(*node, up.iter().copied()) == 0
+        world.machines[*node].rack.is_some()
+            && world.in_rack_of(*node, up.iter().copied()) == 0
+            && (live_racks < 3 || world.in_rack_of(*node, down.iter().copied()) > 1)
     };
     3 * down.len() > up.len() + down.len() || down.iter().any(is_rack_down)
 }
@@ -398,7 +428,7 @@ fn vote_concerns(world: &World) -> Vec<Concern> {
         return Vec::new();
     }
     let (voters, healthy) =
-        (world.voters.iter().copied(), world.members().filter(|it| world.is_healthy(*it)));
+        (world.voters.iter().copied(), world.members().filter(|it| world.is_fit(*it)));
     let majority = in_majority_rack(world, voters.clone());
     // A vote stays with a dead node if passing it would give a rack a majority that it lacks.
     let can_take_over = |dead: NodeId, learner: NodeId| {
@@ -439,24 +469,25 @@ fn unable_leader(world: &World, partition: &PartitionView) -> Option<Concern> {
         world.machines[node].can_store()
             && world.now < world.machines[node].confirmed_at + UNCONFIRMED_AFTER_S
     };
-    let can_serve =
-        |node| can_follow(node) && !world.is_in_maintenance(node) && !world.is_leaving(node);
+    let can_serve = |node| {
+        let is_resting = world.is_in_maintenance(node) || world.is_leaving(node);
+        can_follow(node) && !is_resting && world.has_listener(node)
+    };
     let leader = log.leader.filter(|it| !can_serve(*it))?;
-    let is_in_sync =
-        |it: &NodeId| world.machines.are_connected(leader, *it) && log.lacking_on(*it) == 0;
+    let is_in_sync = |it: &NodeId| log.is_in_sync(world, *it);
     let followers =
         || nodes_of(&partition.replicas).filter(is_in_sync).filter(|it| can_follow(*it));
     // Without the leader's disk, a successor needs a majority of the others.
     let needed =
         if world.machines[leader].can_store() { 1 } else { partition.replicas.len() / 2 + 1 };
-    (followers().any(can_serve) && followers().count() >= needed)
+    (followers().any(|it| can_serve(it) && world.is_fit(it)) && followers().count() >= needed)
         .then_some(Concern::UnableLeader(partition.group, leader))
 }
 
 /// C1 and C6: the report asks the operator for what the cluster will not do, and only for that.
 fn check_report(world: &mut World, leader: NodeId) {
     let obstacles = world.survey(leader).report().obstacles;
-    let problem = obstacles.iter().find(|it| it.urgency == Urgency::Problem);
+    let problem = obstacles.iter().find(|it| it.kind.severity() == Severity::Problem);
     let is_assigned =
         |node| world.partitions_on(node).any(|it| it.target_nodes().any(|on| on == node));
     let has_lost_node = world.staying().any(|it| is_surely_overdue(world, it) && is_assigned(it));
@@ -465,7 +496,8 @@ fn check_report(world: &mut World, leader: NodeId) {
         world.counters.count("wide outages reported");
     }
     let is_whole = world.members().all(|it| world.is_up(it));
-    assert!(!is_whole || problem.is_none(), "C6: all nodes are up, but health reports {problem:?}");
+    let outage = obstacles.iter().find(|it| it.kind == Kind::WideOutage);
+    assert!(!is_whole || outage.is_none(), "C6: all nodes are up, but health reports {outage:?}");
     let is_pinned_to_one_rack = |it: &PartitionView| {
         world.metadata.balance.is_pinned(it.group)
             && it.target.is_empty()
@@ -474,7 +506,7 @@ fn check_report(world: &mut World, leader: NodeId) {
     if has_three_racks(world, world.staying())
         && world.metadata.topics.partitions().any(is_pinned_to_one_rack)
     {
-        let mut texts = obstacles.iter().map(|it| it.describe(str::to_owned));
+        let mut texts = obstacles.iter().map(|it| it.reported(str::to_owned).text());
         assert!(
             texts.any(|it| it.contains("cluster move")),
             "C1: a pinned partition in one rack is not reported"

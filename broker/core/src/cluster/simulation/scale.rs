@@ -1,5 +1,6 @@
 //! Runs the controller's decisions on the metadata of 200 nodes, with moves that finish at once.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,6 +49,7 @@ fn state_of(cluster: &Cluster) -> ClusterState {
         metadata: Arc::new(metadata),
         nodes: cluster.facts(),
         loads: Arc::new(loads),
+        stalled_moves: BTreeMap::new(),
         now_ms: 0,
         is_upgrading: false,
         policy: BalancePolicy::default(),
@@ -71,13 +73,13 @@ fn execute(state: &mut ClusterState, moves: &[Move]) -> u64 {
         let finish = FinishReassignment { group_id: it.group, reassignments: it.reassignments + 1 };
         apply(state, Command::FinishReassignment(finish));
         for &node in &it.from {
-            *free_bytes(state, node) += it.bytes;
+            *free_bytes(state, node) += it.load.bytes;
         }
         for &node in &it.to {
-            *free_bytes(state, node) -= it.bytes;
+            *free_bytes(state, node) -= it.load.bytes;
         }
     }
-    moves.iter().map(|it| it.bytes * it.added.len() as u64).sum()
+    moves.iter().map(|it| it.load.bytes * it.added.len() as u64).sum()
 }
 
 fn free_bytes(state: &mut ClusterState, node: NodeId) -> &mut u64 {

@@ -10,6 +10,9 @@ const SEEDS: u64 = 30;
 /// For how long a run injects faults. The cluster's timers take minutes, so it ignores the
 /// `HIGHWATER_SIMULATION_SECONDS` of the other simulators.
 const FAULT_SECONDS: u64 = 2_400;
+/// One in this many seeds only replaces machines, this often.
+const SEEDS_PER_HISTORY: u64 = 10;
+const REPLACEMENTS: usize = 50;
 
 /// Expected events per simulated hour of faults.
 const EXPECTED: &[(&str, u64)] = &[
@@ -20,7 +23,14 @@ const EXPECTED: &[(&str, u64)] = &[
     ("links broken one way", 1),
     ("disks stalled", 1),
     ("disks filled", 1),
+    ("nodes that crash-loop", 1),
+    ("nodes without a listener", 1),
+    ("nodes that fail every write", 1),
     ("nodes joined", 2),
+    ("nodes replaced", 5),
+    ("healthy verdicts checked", 10),
+    ("safe stops checked", 50),
+    ("remedies applied", 1),
     ("nodes retired", 1),
     ("maintenances set", 1),
     ("voters changed", 3),
@@ -44,8 +54,13 @@ const EXPECTED: &[(&str, u64)] = &[
 
 /// On failure, returns the state, the end of the trace and the panic message.
 fn run(seed: u64) -> Result<Simulation, String> {
-    let mut simulation = Simulation::new(seed);
-    let Err(panic) = catch_unwind(AssertUnwindSafe(|| simulation.run(FAULT_SECONDS))) else {
+    let is_history = seed.is_multiple_of(SEEDS_PER_HISTORY);
+    let mut simulation = Simulation::new(seed, if is_history { 3..=5 } else { 3..=12 });
+    let run = || match is_history {
+        true => simulation.replace_machines(REPLACEMENTS),
+        false => simulation.run(FAULT_SECONDS),
+    };
+    let Err(panic) = catch_unwind(AssertUnwindSafe(run)) else {
         return Ok(simulation);
     };
     let text = panic.downcast_ref::<String>().map(String::as_str);

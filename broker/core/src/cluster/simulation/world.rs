@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::ops::Range;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_wire::internal::metadata_command::Command;
-use highwater_wire::internal::{Founding, FoundingMember, MetadataCommand};
+use highwater_wire::internal::{
+    Founding, FoundingMember, ListenerAddress, MetadataCommand, NodeStarted,
+};
 use prost::Message;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -15,11 +17,10 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 
 use super::logs::Log;
-use super::machines::{Machine, Machines};
+use super::machines::{Defect, KAFKA_LISTENER, Machine, Machines};
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
-use crate::cluster::metadata::{Metadata, MetadataMachine};
+use crate::cluster::metadata::{Metadata, MetadataMachine, REPLACED_LEVEL};
 use crate::cluster::placement::ClusterState;
-use crate::cluster::placement::caution::boot_time;
 use crate::cluster::placement::loads::Loads;
 use crate::cluster::{BalancePolicy, GroupId, NodeId, PartitionView, command};
 use crate::replica::StateMachine;
@@ -27,6 +28,10 @@ use crate::replica::simulation::Counters;
 
 pub(super) const GIB: u64 = 1 << 30;
 pub(super) const INTERNAL_REPLICAS: u32 = 3;
+/// The feature level of every machine's release.
+pub(super) const LEVEL: u32 = REPLACED_LEVEL;
+/// The probation of a node after any number of crashes, and a step for its status to arrive.
+pub(super) const PROBATION_S_MAX: u64 = 85;
 /// The lines of the trace that the report of a failure ends with.
 const TRACE_LINES_SHOWN: usize = 60;
 
@@ -49,6 +54,8 @@ pub(super) struct World {
     pub(super) followers: BTreeSet<NodeId>,
     pub(super) leader: Option<NodeId>,
     pub(super) is_upgrading: bool,
+    /// The lowest replication factor of a new topic.
+    pub(super) replicas_min: usize,
     pub(super) counters: Counters,
     pub(super) trace: Vec<String>,
 }
@@ -63,13 +70,15 @@ pub(super) fn member(node_id: NodeId, rack: Option<char>) -> FoundingMember {
         incarnation: format!("directory-{node_id}"),
         internal_address: format!("host-{node_id}:7421"),
         rack: rack.into_iter().collect(),
-        feature_level: BALANCE_LEVEL,
+        listeners: vec![ListenerAddress { name: KAFKA_LISTENER.to_owned(), ..Default::default() }],
+        feature_level: LEVEL,
         ..FoundingMember::default()
     }
 }
 
 impl World {
-    pub(super) fn new(seed: u64) -> Self {
+    /// `founders` is the range of their number.
+    pub(super) fn new(seed: u64, founders: RangeInclusive<usize>) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
         let policy = BalancePolicy {
             replace_after: Duration::from_secs(*[60, 300, 900].choose(&mut random).unwrap()),
@@ -93,19 +102,19 @@ impl World {
             voters: BTreeSet::new(),
             followers: BTreeSet::new(),
             leader: None,
+            replicas_min: 1,
             counters: Counters::default(),
             trace: Vec::new(),
         };
-        world.bootstrap();
+        world.bootstrap(founders);
         world
     }
 
-    fn bootstrap(&mut self) {
-        let (count, order) = (self.random.random_range(3..=12), self.random.random_range(0..3));
-        let mut founding = Founding {
-            feature_level: BALANCE_LEVEL - u32::from(self.is_upgrading),
-            ..Founding::default()
-        };
+    fn bootstrap(&mut self, founders: RangeInclusive<usize>) {
+        let (count, order) = (self.random.random_range(founders), self.random.random_range(0..3));
+        let old_level = *[BALANCE_LEVEL - 1, BALANCE_LEVEL].choose(&mut self.random).unwrap();
+        let feature_level = if self.is_upgrading { old_level } else { LEVEL };
+        let mut founding = Founding { feature_level, ..Founding::default() };
         for number in 0..count {
             let rack = match order {
                 0 => self.racks.get(number * self.racks.len() / count),
@@ -114,6 +123,7 @@ impl World {
             };
             founding.members.push(self.install_machine(rack.copied()));
         }
+        self.machines.ids().for_each(|node| self.machines[node].is_founder = true);
         let image = Metadata::bootstrapped(&founding).to_image().encode_to_vec();
         self.state_machine.restore(self.applied_index, &image.into()).unwrap();
         self.metadata = self.published.borrow().clone();
@@ -148,8 +158,18 @@ impl World {
 
     pub(super) fn advance(&mut self, seconds: u64) {
         self.now += seconds;
+        for node in self.machines.ids() {
+            self.machines[node].apply_defect(self.now, seconds);
+            self.register(node);
+        }
         let members: Vec<NodeId> = self.members().collect();
         self.machines.advance(self.now, &members);
+        for &node in members.iter().filter(|it| self.machines[**it].is_running).collect::<Vec<_>>()
+        {
+            let (statuses, now) =
+                (self.machines.statuses(node, false), Duration::from_secs(self.now));
+            self.machines[node].stability.observe(&self.metadata, &statuses, &self.policy, now);
+        }
         self.leader = self.leader.filter(|node| self.may_lead_metadata(*node));
         if self.leader.is_none() {
             self.elect();
@@ -159,6 +179,42 @@ impl World {
                 self.machines[node].confirmed_at = self.now;
             }
         }
+    }
+
+    /// Tells the metadata leader that a replaced node has returned, or that a node's listeners have
+    /// changed.
+    fn register(&mut self, node: NodeId) {
+        let (machine, links) = (&self.machines[node], &self.machines.broken_links);
+        let has_listener = !machine.has(Defect::NoListener);
+        let is_due = match self.metadata.nodes.get(&node) {
+            Some(known) => known.listeners.is_empty() == has_listener && self.is_up(node),
+            None => {
+                self.metadata.replaced_nodes.contains_key(&node)
+                    && !machine.downtime.contains(&self.now)
+                    && links.iter().all(|link| link.from != node && link.to != node)
+            }
+        };
+        if !is_due || self.leader.is_none() {
+            return;
+        }
+        let FoundingMember { incarnation, internal_address, mut listeners, rack, .. } =
+            member(node, machine.rack);
+        listeners.truncate(usize::from(has_listener));
+        let started = NodeStarted {
+            node_id: node,
+            incarnation,
+            boot_counter: machine.boot_counter,
+            internal_address,
+            listeners,
+            rack,
+            feature_level: LEVEL,
+            ..NodeStarted::default()
+        };
+        if !self.metadata.nodes.contains_key(&node) {
+            self.record("replaced nodes that return", node);
+            self.machines[node].downtime.end = self.now;
+        }
+        self.commit(Command::NodeStarted(started));
     }
 
     fn may_lead_metadata(&self, node: NodeId) -> bool {
@@ -185,19 +241,15 @@ impl World {
         loads: &Arc<Loads>,
         is_fresh: bool,
     ) -> ClusterState {
-        let mut nodes = self.machines.statuses(node, is_fresh).facts(&self.metadata, self.now_ms());
-        for node in nodes.iter_mut().filter(|node| node.is_up()) {
-            let Range { start, end } = self.machines[node.id].downtime;
-            node.has_just_returned = end - start >= self.policy.replace_after.as_secs()
-                && self
-                    .now
-                    .checked_sub(end)
-                    .is_some_and(|it| it < boot_time(&self.policy).as_secs());
-        }
+        let statuses = self.machines.statuses(node, is_fresh);
+        let now = (Duration::from_secs(self.now), self.now_ms());
+        let nodes =
+            self.machines[node].stability.facts(&self.metadata, &statuses, &self.policy, now);
         ClusterState {
             metadata: Arc::clone(&self.metadata),
             nodes,
             loads: Arc::clone(loads),
+            stalled_moves: BTreeMap::new(),
             now_ms: self.now_ms(),
             is_upgrading: self.is_upgrading,
             policy: self.policy,
@@ -252,6 +304,20 @@ impl World {
         self.is_up(node) && self.machines[node].can_store() && !self.is_leaving(node)
     }
 
+    /// Whether a node is healthy, has no defect, and must be past its probation.
+    pub(super) fn is_fit(&self, node: NodeId) -> bool {
+        let machine = &self.machines[node];
+        self.is_healthy(node)
+            && machine.defect.is_none()
+            && self.has_listener(node)
+            && machine.uptime(self.now) >= PROBATION_S_MAX
+    }
+
+    /// Whether Kafka clients find a listener on a node.
+    pub(super) fn has_listener(&self, node: NodeId) -> bool {
+        self.metadata.nodes.get(&node).is_some_and(|it| !it.listeners.is_empty())
+    }
+
     /// Counts the `nodes` in the rack of `node`. A node without a rack shares none.
     pub(super) fn in_rack_of(&self, node: NodeId, nodes: impl Iterator<Item = NodeId>) -> usize {
         let rack = self.machines[node].rack;
@@ -283,7 +349,8 @@ impl World {
     pub(super) fn has_ample_room(&self, node: NodeId, bytes: u64) -> bool {
         let machine = &self.machines[node];
         let lacking = self.partitions_on(node).map(|it| self.logs[&it.group].lacking_on(node));
-        self.is_healthy(node)
+        self.is_fit(node)
+            && !self.is_in_maintenance(node)
             && machine.use_with(lacking.sum::<u64>() + bytes) < 0.7
             && self.open_replicas(node) < machine.replicas_max
     }
@@ -298,7 +365,8 @@ impl World {
             metadata.feature_level, metadata.balance.is_on,
         );
         for node in self.members() {
-            let Machine { rack, capacity_bytes, replicas_max, downtime, .. } = &machines[node];
+            let Machine { rack, capacity_bytes, replicas_max, downtime, defect, .. } =
+                &machines[node];
             let conditions = [
                 (!self.is_up(node), " DOWN"),
                 (machines[node].is_stalled, " STALLED"),
@@ -308,7 +376,7 @@ impl World {
             _ = writeln!(
                 text,
                 "node {node}: rack {}, {:.1} % of {} GiB, {} of {replicas_max} replicas, \
-                 downtime {downtime:?}{}",
+                 downtime {downtime:?}, defect {defect:?}{}",
                 rack.unwrap_or('-'),
                 machines[node].use_with(0) * 100.0,
                 capacity_bytes / GIB,

@@ -108,7 +108,7 @@ impl Node {
         let request = GetMembersRequest {
             group_ids: vec![METADATA_GROUP],
             wants_proof: true,
-            wants_loads: false,
+            ..Default::default()
         };
         let (leader, view) = (self.metadata_leader(), self.shared_view());
         let response = if leader == self.id() {

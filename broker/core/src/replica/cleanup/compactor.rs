@@ -36,6 +36,7 @@ use super::key_map::KeyMap;
 use super::queue_holds::held_from;
 use super::reclaim::Sweeper;
 use crate::env::Clock;
+use crate::findings::Kind;
 use crate::metrics::Metrics;
 use crate::replica::core::ReplicaView;
 use crate::replica::envelope::MalformedEntry;
@@ -112,6 +113,11 @@ pub(crate) fn run<I: Iterator<Item = PartitionHandle>>(
                 Err(error) => {
                     let group = replica.shared.group;
                     tracing::warn!(group, %error, "compaction failed; will retry");
+                    let cause = format!("compaction fails: {error}");
+                    config
+                        .metrics
+                        .findings()
+                        .record_failure(Kind::LogMaintenanceFailing.of_cluster(cause));
                 }
             }
         }

@@ -9,6 +9,7 @@ use highwater_storage::{CompactedSegment, SegmentInfo};
 use highwater_wire::internal::QueueRetentionMode;
 
 use super::deletion::{self, Demands, RetentionSegment};
+use crate::findings::Kind;
 use crate::replica::core::{Core, Effects};
 use crate::replica::options::PartitionSettings;
 use crate::replica::partition_reader::PartitionReader;
@@ -70,7 +71,12 @@ pub(crate) fn check(
         && let Err(error) = core.roll(effects)
     {
         // Continue: on a full disk, the following steps may free the space that the roll needs.
-        tracing::warn!(group = core.group(), %error, "a segment could not be rolled; will retry");
+        effects.fail(
+            Kind::LogMaintenanceFailing,
+            core.group(),
+            "a segment could not be rolled",
+            &error,
+        );
     }
     core.begin_discard(effects);
     let view = core.view();

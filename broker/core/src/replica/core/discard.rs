@@ -21,6 +21,7 @@ use highwater_wire::internal::{ReplicaCheckpoint, ReplicaState};
 use super::remote::copy_start_to_checkpoint;
 use super::state::checkpoint_at_level;
 use super::{Core, Effects, Quarantine, rebuild};
+use crate::findings::Kind;
 use crate::replica::cleanup::deletion;
 use crate::replica::files::checkpoint::ReplicaFiles;
 
@@ -178,7 +179,12 @@ impl Core {
             return;
         }
         if let Err(error) = self.retry_with_reserve(|core| core.roll(effects)) {
-            tracing::warn!(group = self.group, %error, "a segment could not be rolled; will retry");
+            effects.fail(
+                Kind::LogMaintenanceFailing,
+                self.group,
+                "a segment could not be rolled",
+                &error,
+            );
         }
         self.begin_discard(effects);
     }
@@ -240,7 +246,12 @@ impl Core {
                 return self.advance(effects);
             }
             Err(error) => {
-                tracing::warn!(group = self.group, %error, "old segments could not be dropped; will retry");
+                effects.fail(
+                    Kind::LogMaintenanceFailing,
+                    self.group,
+                    "old segments could not be dropped",
+                    &error,
+                );
                 return;
             }
         };

@@ -19,6 +19,7 @@ use super::{
     FirstSequence, Proposal, ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
 };
 use crate::error::{BrokerError, TransactionErrorKind, check_feature_level};
+use crate::findings::Kind;
 use crate::replica::envelope::{EntryKind, Envelope};
 use crate::replica::state::keyed_batches::is_keyed;
 use crate::replica::state::marker::Marker;
@@ -463,8 +464,8 @@ impl Core {
         }
         let (bytes, entries) = (draft.bytes, draft.entries.len());
         if let Err(error) = self.reserve_space(bytes, entries, draft.append_kind(), effects) {
-            tracing::warn!(group = self.group, %error, "cannot reserve log space for proposals");
             if !error.is_disk_full() {
+                effects.fail(Kind::WritesFailing, self.group, "cannot reserve log space", &error);
                 return Err(self.reject(draft.waiters, Rejection::ReservationFailed, effects));
             }
             // Once the reserve is released, further batches are rejected individually, while

@@ -21,6 +21,7 @@ use super::{
     ClaimedFence, Core, CoreResponse, Effects, OutboundMessage, PersistRequest, Quarantine,
     UnpersistedReady, rebuild,
 };
+use crate::findings::Kind;
 use crate::replica::envelope::{self, EntryKind, ParsedEntry};
 use crate::replica::files::reserve::retry_with_reserve;
 use crate::replica::raft_log::decode_snapshot;
@@ -542,7 +543,12 @@ impl Core {
                 true
             }
             Err(error) if is_shortage(&error) => {
-                tracing::warn!(group = self.group, %error, "cannot install compacted segments; will retry");
+                effects.fail(
+                    Kind::LogMaintenanceFailing,
+                    self.group,
+                    "cannot install compacted segments",
+                    &error,
+                );
                 false
             }
             Err(error) => {

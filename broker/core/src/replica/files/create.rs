@@ -55,6 +55,14 @@ impl Engine {
         failures
     }
 
+    /// Fails unless a replica's directory and a file in it can be created. Blocks.
+    pub(crate) fn probe_creation(&self) -> std::io::Result<()> {
+        let dir = self.groups_dir().join("probe");
+        self.disk().create_dir_all(&dir)?;
+        let created = self.disk().create(&dir.join("probe"), 0).map(drop);
+        self.disk().remove_dir_all(&dir).and(created)
+    }
+
     /// Creates one partition replica, whose group starts above the leader epoch `floor`.
     pub(crate) fn create_partition(&self, new: NewReplica, floor: u64) -> Result<(), ReplicaError> {
         self.write_replica(self.disk(), &self.group_dir(new.group), &new, floor)?;

@@ -8,4 +8,5 @@ pub(super) mod journals;
 pub(super) mod reserve;
 pub(super) mod runs;
 pub(super) mod scrubber;
+pub(super) mod set_aside;
 pub(super) mod staging;

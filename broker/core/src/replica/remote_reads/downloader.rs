@@ -21,6 +21,7 @@ use super::files::CacheDirectory;
 use super::flights::{Flights, unavailable};
 use super::offset_lru::OffsetLru;
 use crate::env::{Clock, Tasks};
+use crate::findings;
 use crate::log_throttle::LogThrottle;
 use crate::metrics::Metrics;
 
@@ -156,6 +157,11 @@ impl Downloader {
     /// Counts and logs a failure that affects a reader.
     pub(super) fn record_failure(&self, group: u64, error: &StoreError) {
         self.config.metrics.remote_download_failed();
+        let cause = format!("cannot read from the object store: {error}");
+        self.config
+            .metrics
+            .findings()
+            .record_failure(findings::Kind::RemoteReadsFailing.of_cluster(cause));
         self.warnings.log(|times| {
             tracing::warn!(group, %error, times, "cannot read from remote storage; will retry");
         });

@@ -126,13 +126,14 @@ impl Replica {
             appended,
             quiesces,
             responses,
+            failure,
             // These imply `persist`.
             appended_bytes: _,
             appended_entries: _,
         } = &self.effects;
         let file_tasks = checkpoints.len() + discarded.len();
         let outputs = messages.len() + appended.len() + quiesces.len() + responses.len();
-        persist.is_some() || discard.is_some() || file_tasks + outputs > 0
+        persist.is_some() || discard.is_some() || failure.is_some() || file_tasks + outputs > 0
     }
 
     /// Frees the drained buffers that have grown large, and all of a sleeping replica's.

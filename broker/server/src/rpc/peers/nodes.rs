@@ -259,9 +259,7 @@ impl NodeService {
         request: Request<internal::GetMembersRequest>,
     ) -> Result<Response<internal::GetMembersResponse>, Status> {
         self.check(&request)?;
-        let mut members = self.node().led_group_members(request.get_ref()).await;
-        members.problems.extend(self.context.service.internals_for_node().groups.problems());
-        Ok(Response::new(members))
+        Ok(Response::new(self.node().led_group_members(request.get_ref()).await))
     }
 
     async fn forward_produce(

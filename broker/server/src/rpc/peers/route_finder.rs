@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::dial::Dialer;
-use super::routes::{Relay, Route};
+use super::routes::{RelayNode, Route};
 use crate::backoff::Backoff;
 use crate::cluster::{Node, NodeId};
 use crate::env::Tasks;
@@ -121,7 +121,7 @@ impl Link {
         for id in choose_relays(&relays, own_id.wrapping_add(peer), attempt) {
             let Ok(address) = self.node.internal_address_of(id) else { continue };
             let cluster_id = self.node.shared_view().cluster_id.clone();
-            let route = Route::through(Relay { id, address, peer, cluster_id, own_id });
+            let route = Route::through(RelayNode { id, address, peer, cluster_id, own_id });
             if self.works(&route).await {
                 return Some(route);
             }

@@ -21,7 +21,7 @@ pub(super) trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
 /// A node that connects this one to a peer.
-pub(super) struct Relay {
+pub(super) struct RelayNode {
     pub(super) id: NodeId,
     pub(super) address: String,
     pub(super) peer: NodeId,
@@ -33,7 +33,7 @@ pub(super) struct Relay {
 /// A way to reach one address. Clones share their state.
 #[derive(Clone)]
 pub(super) struct Route {
-    relay: Option<Arc<Relay>>,
+    relay: Option<Arc<RelayNode>>,
     /// Cancelled once new connections take another route.
     replaced: CancellationToken,
     /// Cancelled to break the route's connections.
@@ -45,11 +45,11 @@ impl Route {
         Self { relay: None, replaced: CancellationToken::new(), closed: CancellationToken::new() }
     }
 
-    pub(super) fn through(relay: Relay) -> Self {
+    pub(super) fn through(relay: RelayNode) -> Self {
         Self { relay: Some(Arc::new(relay)), ..Self::direct() }
     }
 
-    pub(super) fn relay(&self) -> Option<&Relay> {
+    pub(super) fn relay(&self) -> Option<&RelayNode> {
         self.relay.as_deref()
     }
 
@@ -175,7 +175,7 @@ mod tests {
 
     fn relayed(peer: NodeId) -> Route {
         let (address, cluster_id) = (String::new(), String::new());
-        Route::through(Relay { id: 9, address, peer, cluster_id, own_id: 1 })
+        Route::through(RelayNode { id: 9, address, peer, cluster_id, own_id: 1 })
     }
 
     #[test]

@@ -26,7 +26,7 @@ use tower::ServiceExt;
 
 use super::failures::format_with_causes;
 use super::node_methods;
-use super::routes::Relay;
+use super::routes::RelayNode;
 use super::sender::{self, Sender};
 use crate::env::Tasks;
 use crate::net::wait_until_set;
@@ -51,7 +51,7 @@ const WRITE_TIMEOUT: Duration = KEEPALIVE_INTERVAL.saturating_add(KEEPALIVE_TIME
 /// Opens a tunnel. `connected` is the result of connecting directly to the relay.
 pub(super) async fn open(
     connected: Result<Channel, Error>,
-    relay: &Relay,
+    relay: &RelayNode,
     tasks: &Tasks,
 ) -> io::Result<DuplexStream> {
     let failed =

@@ -18,6 +18,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::Node;
 use crate::env::Clock;
 use crate::error::BrokerError;
+use crate::findings::Kind;
 use crate::log_throttle::LogThrottle;
 use crate::metrics::Metrics;
 use crate::net::{ByteBudget, wait_until_set};
@@ -80,6 +81,8 @@ impl AuditWriter {
         let mut interval_end = self.clock.monotonic() + REPEAT_INTERVAL;
         loop {
             while let Err(error) = self.write_audit_queue().await {
+                let cause = format!("it cannot write audit records: {error}");
+                self.metrics.findings().record_failure(Kind::AuditFailing.of_cluster(cause));
                 failures.log(|times| {
                     tracing::warn!(%error, times, "cannot write audit records to {AUDIT_TOPIC}");
                 });

@@ -50,7 +50,8 @@ struct State {
     /// The keys of the last refresh that succeeded.
     keys: Option<Arc<Keys>>,
     refreshes_finished: u64,
-    has_refresh_failed: bool,
+    /// Why the last refresh has failed, if it has.
+    refresh_failure: Option<String>,
 }
 
 struct Keys {
@@ -125,7 +126,7 @@ impl Provider {
                 let state = states.borrow_and_update().clone();
                 match self.verify(token, state.keys.as_deref(), clock) {
                     Err(TokenError::UnknownKey) if state.refreshes_finished <= started_before => {}
-                    Err(TokenError::UnknownKey) if state.has_refresh_failed => return None,
+                    Err(TokenError::UnknownKey) if state.refresh_failure.is_some() => return None,
                     outcome => return Some(outcome),
                 }
                 states.changed().await.ok()?;
@@ -172,7 +173,7 @@ impl Provider {
         self.state.send_modify(|state| {
             outcome = loaded.map(|keys| state.set_keys(keys));
             state.refreshes_finished += 1;
-            state.has_refresh_failed = outcome.is_err();
+            state.refresh_failure = outcome.clone().err();
         });
         outcome
     }
@@ -205,7 +206,7 @@ impl Provider {
     /// Completes when the next refresh is due.
     async fn next_refresh(&self) {
         let is_soon =
-            matches!(self.source, Source::File(_)) || self.state.borrow().has_refresh_failed;
+            matches!(self.source, Source::File(_)) || self.state.borrow().refresh_failure.is_some();
         let interval = if is_soon { RETRY_INTERVAL } else { REFRESH_INTERVAL };
         tokio::time::sleep(INTERVAL_MIN).await;
         let _ = tokio::time::timeout(interval - INTERVAL_MIN, self.refresh_wanted.notified()).await;
@@ -268,5 +269,10 @@ impl Authenticator {
             () = provider.refresh_forever() => {}
             () = wait_until_set(&mut closing) => {}
         }
+    }
+
+    /// Returns why the identity provider's keys could not be loaded the last time.
+    pub(crate) fn key_refresh_failure(&self) -> Option<String> {
+        self.provider.as_ref()?.state.borrow().refresh_failure.clone()
     }
 }

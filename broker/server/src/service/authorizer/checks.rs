@@ -2,7 +2,6 @@
 //!
 //! A denial is the same whether or not the resource exists.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -15,6 +14,7 @@ use super::topics::audited_operation;
 use crate::access::rights::{self, Operation};
 use crate::access::{Access, AuthMethod, Principal, Resource, Right};
 use crate::error::BrokerError;
+use crate::findings::shell_quote;
 use crate::internal_topics::is_internal;
 use crate::service::producers::ProducerCounters;
 
@@ -290,15 +290,6 @@ fn denial(
     };
     BrokerError::NotAllowed {
         why: format!("{principal} does not have permission to {permission} {resource}. {remedy}"),
-    }
-}
-
-/// Quotes a name for a POSIX shell: clients choose names, and an administrator pastes the command.
-pub(in crate::service) fn shell_quote(name: &str) -> Cow<'_, str> {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-:/@".contains(it);
-    match !name.is_empty() && name.chars().all(is_plain) {
-        true => name.into(),
-        false => format!("'{}'", name.replace('\'', r"'\''")).into(),
     }
 }
 

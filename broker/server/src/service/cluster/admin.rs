@@ -91,6 +91,21 @@ impl ClusterService {
         Ok(SetAsideCopies(&self.node).list(request).await)
     }
 
+    /// Deletes copies that were set aside, and returns how many.
+    pub(crate) async fn delete_set_aside(
+        &self,
+        principal: &Principal,
+        request: v1::DeleteSetAsideRequest,
+    ) -> Result<u32, BrokerError> {
+        self.authorizer.authorize_on_cluster(principal).await?;
+        self.authorizer.authorize(principal, Right::Admin, Resource::Cluster)?;
+        let node = request.node_id;
+        let deleted = SetAsideCopies(&self.node).delete(request).await?;
+        let change = format!("deleted {deleted} copies that node {node} had set aside");
+        self.audit_cluster_change(principal, change);
+        Ok(deleted)
+    }
+
     /// Reads one of those copies. It may belong to any topic, or to none that still exists.
     pub(crate) async fn read_set_aside(
         &self,

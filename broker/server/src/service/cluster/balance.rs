@@ -22,7 +22,7 @@ impl ClusterService {
             planned.topic = name(&planned.topic);
         }
         response.obstacles =
-            report.obstacles.iter().map(|obstacle| obstacle.describe(name)).collect();
+            report.obstacles.iter().map(|obstacle| obstacle.reported(name).text()).collect();
         Ok(response)
     }
 

@@ -59,6 +59,10 @@ impl ClusterService {
         }
     }
 
+    pub(crate) fn record_listener_use(&self, listener: &str) {
+        self.node.record_listener_use(listener);
+    }
+
     /// Becomes true when the node begins to shut down.
     pub(crate) fn watch_stopping(&self) -> watch::Receiver<bool> {
         self.node.watch_stopping()

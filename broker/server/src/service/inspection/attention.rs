@@ -1,6 +1,6 @@
 //! Collects what needs attention from every feature.
 //!
-//! The report is derived from the cached health check and statistics, and is itself cached for each
+//! The findings are derived from the cached statistics, and are themselves cached for each
 //! caller, so the cost of a request does not grow with the cluster.
 
 mod addresses;
@@ -9,7 +9,7 @@ mod mirrors;
 mod queues;
 mod remote;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -17,15 +17,14 @@ use futures::future::join_all;
 use highwater_wire::v1;
 
 pub(super) use self::queues::Expiries;
-use super::finding::{Count, Finding, Kind, sort};
 use super::{InspectionService, in_time};
 use crate::access::rights::Operation;
-use crate::access::{Access, Principal, Resource};
-use crate::cluster::NodeId;
+use crate::access::{Access, Principal, Resource, Right};
 use crate::cluster::topic_config::SubjectStrategy;
+use crate::cluster::{Health, NodeId};
 use crate::error::BrokerError;
+use crate::findings::{Count, Finding, Kind, sort};
 use crate::replica::TRANSACTIONS_LEVEL;
-use crate::service::Health;
 use crate::service::monitoring::statistics::cached::Cached;
 use crate::service::transactions::open::LONG_OPEN_MS;
 
@@ -42,6 +41,36 @@ pub(crate) struct Attention {
     pub(crate) report: v1::GetAttentionResponse,
 }
 
+/// The findings about applications and features, the most urgent first.
+#[derive(Debug, Default)]
+struct Applications {
+    findings: Vec<v1::HealthFinding>,
+    /// The number of further findings, by kind.
+    omitted: BTreeMap<String, u64>,
+}
+
+impl Applications {
+    fn of(mut findings: Vec<Finding>) -> Self {
+        sort(&mut findings);
+        let mut kept = Self::default();
+        for same in findings.chunk_by(|a, b| a.kind == b.kind) {
+            let (listed, omitted) = same.split_at(same.len().min(FINDINGS_PER_KIND_MAX));
+            kept.findings.extend(listed.iter().map(|it| it.message.clone()));
+            kept.omitted
+                .extend(omitted.first().map(|it| (it.kind.name().into(), omitted.len() as u64)));
+        }
+        kept
+    }
+
+    fn added_to(&self, mut report: v1::HealthReport) -> v1::HealthReport {
+        // These have the open transactions too, for callers who may not see the cluster.
+        report.findings.retain(|it| !Kind::TransactionOpen.matches(it));
+        report.findings.extend(self.findings.iter().cloned());
+        report.omitted.clone_from(&self.omitted);
+        report
+    }
+}
+
 /// The cached reports, oldest first.
 pub(super) type Audiences = VecDeque<Audience>;
 
@@ -50,7 +79,7 @@ pub(super) struct Audience {
     principal: Principal,
     access: Arc<Access>,
     live_nodes: Vec<NodeId>,
-    attention: Arc<Cached<Attention>>,
+    applications: Arc<Cached<Applications>>,
 }
 
 impl InspectionService {
@@ -58,34 +87,65 @@ impl InspectionService {
     pub(crate) async fn attention(
         self: &Arc<Self>,
         principal: &Principal,
-    ) -> Result<Arc<Attention>, BrokerError> {
+    ) -> Result<Attention, BrokerError> {
         self.authorizer.check_authenticated(principal)?;
+        let health = async {
+            let is_allowed =
+                self.authorizer.is_allowed(principal, Operation::DESCRIBE, Resource::Cluster);
+            match is_allowed {
+                true => self.monitoring.recent_health(principal).await.map(Some),
+                false => Ok(None),
+            }
+        };
+        let (health, applications) = futures::join!(health.boxed(), self.applications(principal));
+        let health = health?;
+        let report =
+            applications.added_to(health.as_ref().map(Health::to_report).unwrap_or_default());
+        Ok(Attention { health, report: (&report).into() })
+    }
+
+    /// Surveys the nodes and partitions now, and optionally adds the recent other findings.
+    pub(crate) async fn survey_health(
+        self: &Arc<Self>,
+        principal: &Principal,
+        includes_applications: bool,
+    ) -> Result<v1::HealthReport, BrokerError> {
+        self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
+        let health = self.monitoring.health(principal).boxed();
+        if !includes_applications {
+            return Ok(health.await?.to_report());
+        }
+        let (health, applications) = futures::join!(health, self.applications(principal));
+        Ok(applications.added_to(health?.to_report()))
+    }
+
+    async fn applications(self: &Arc<Self>, principal: &Principal) -> Arc<Applications> {
         let cached = self.cache_of(principal);
         let (service, principal) = (Arc::clone(self), principal.clone());
         let survey = move || async move { service.survey(&principal).await }.boxed();
-        Ok(cached.get(&self.clock, &self.tasks, survey).await)
+        cached.get(&self.clock, &self.tasks, survey).await
     }
 
-    fn cache_of(&self, principal: &Principal) -> Arc<Cached<Attention>> {
+    fn cache_of(&self, principal: &Principal) -> Arc<Cached<Applications>> {
         let (view, access) = (self.node.shared_view(), self.authorizer.access());
         let live_nodes: Vec<NodeId> =
             view.nodes.keys().copied().filter(|it| self.node.is_alive(*it)).collect();
         let mut audiences = self.audiences.lock();
         audiences.retain(|it| Arc::ptr_eq(&it.access, &access) && it.live_nodes == live_nodes);
         if let Some(known) = audiences.iter().find(|it| it.principal == *principal) {
-            return Arc::clone(&known.attention);
+            return Arc::clone(&known.applications);
         }
         if audiences.len() == AUDIENCES_MAX {
             audiences.pop_front();
         }
         let cached = Arc::new(Cached::new(self.statistics_cache.clone()));
-        let (principal, attention) = (principal.clone(), Arc::clone(&cached));
-        audiences.push_back(Audience { principal, access, live_nodes, attention });
+        let (principal, applications) = (principal.clone(), Arc::clone(&cached));
+        audiences.push_back(Audience { principal, access, live_nodes, applications });
         cached
     }
 
     /// Returns a new report, and the number of items that it covers.
-    async fn survey(&self, principal: &Principal) -> (Attention, usize) {
+    async fn survey(&self, principal: &Principal) -> (Applications, usize) {
         let consumers = async {
             let statistics = self.monitoring.statistics(principal).await;
             let (mut findings, queues) = futures::join!(
@@ -106,31 +166,13 @@ impl InspectionService {
             self.mirror_findings(principal).boxed(),
             self.remote_findings(principal).boxed(),
         ]);
-        let ((health, cluster), (consumers, items), features) =
-            futures::join!(self.cluster_findings(principal).boxed(), consumers, features);
-        let findings = [cluster, consumers].into_iter().chain(features).flatten();
-        let attention = Attention { health, report: to_report(findings.collect()) };
-        (attention, items + self.node.shared_view().topics.partition_count())
-    }
-
-    async fn cluster_findings(&self, principal: &Principal) -> (Option<Health>, Vec<Finding>) {
-        if !self.authorizer.is_allowed(principal, Operation::DESCRIBE, Resource::Cluster) {
-            return (None, Vec::new());
+        let ((mut findings, items), features) = futures::join!(consumers, features);
+        findings.extend(features.into_iter().flatten());
+        let view = self.node.shared_view();
+        if self.authorizer.is_allowed(principal, Operation::DESCRIBE, Resource::Cluster) {
+            findings.extend(addresses::shared_kafka_addresses(view.nodes.values()));
         }
-        let Ok(health) = self.monitoring.recent_health(principal).await else {
-            return (None, vec![Finding::unchecked(Resource::Cluster, "the nodes")]);
-        };
-        let nodes = health.dead_nodes.iter().map(|node| {
-            let text = node.to_string();
-            Finding::new(Kind::NodeDown, Resource::Cluster, text.trim_end_matches('.'))
-                .named("node", &node.id.to_string())
-        });
-        let problems = health.problems.iter();
-        let problems =
-            problems.map(|it| Finding::new(Kind::ClusterProblem, Resource::Cluster, &it.text));
-        let shared = addresses::shared_kafka_addresses(self.node.shared_view().nodes.values());
-        let findings = nodes.chain(problems).chain(shared).collect();
-        (Some(health), findings)
+        (Applications::of(findings), items + view.topics.partition_count())
     }
 
     async fn transaction_findings(&self, principal: &Principal) -> Vec<Finding> {
@@ -186,20 +228,6 @@ impl InspectionService {
     }
 }
 
-fn to_report(mut findings: Vec<Finding>) -> v1::GetAttentionResponse {
-    sort(&mut findings);
-    let is_complete = findings.iter().all(|it| it.is_complete);
-    let mut report = v1::GetAttentionResponse { is_complete, ..Default::default() };
-    for same in findings.chunk_by(|a, b| a.kind == b.kind) {
-        let (listed, omitted) = same.split_at(same.len().min(FINDINGS_PER_KIND_MAX));
-        report.findings.extend(listed.iter().map(|it| it.message.clone()));
-        report
-            .omitted
-            .extend(omitted.first().map(|it| (it.message.kind.clone(), omitted.len() as u64)));
-    }
-    report
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -210,7 +238,8 @@ mod tests {
             Finding::new(Kind::QueueStuck, Resource::Queue("q"), "").count(Count::new(count, false))
         };
         let unchecked = Finding::unchecked(Resource::Cluster, "schemas");
-        let report = to_report([unchecked].into_iter().chain((1..=205).map(stuck)).collect());
+        let found = Applications::of([unchecked].into_iter().chain((1..=205).map(stuck)).collect());
+        let report = v1::GetAttentionResponse::from(&found.added_to(Default::default()));
         assert_eq!(report.findings[0].count, Some(205));
         assert_eq!(report.findings[FINDINGS_PER_KIND_MAX].kind, "unchecked");
         assert_eq!(report.omitted, [("queue_stuck".to_owned(), 5)].into());

@@ -15,12 +15,12 @@ use highwater_wire::v1::loss_service_preview_request::Change as ConsumerChange;
 use highwater_wire::v1::preview_loss_request::Change;
 
 use self::cut::Cut;
-use super::finding::{Count, Finding, Kind, sort};
 use super::{InspectionService, in_time};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::{QueueOrder, TopicView};
 use crate::error::BrokerError;
+use crate::findings::{Count, Finding, Kind, sort};
 use crate::service::error::invalid;
 use crate::service::topics::deletion::check_trimmable;
 use crate::service::{CallError, UpdatePlan, offset_range, reject_internal_topic};
@@ -40,8 +40,8 @@ impl From<Preview> for v1::PreviewLossResponse {
         Self {
             summary,
             events: (!events.is_partial).then_some(events.known),
-            is_complete: !events.is_partial && losses.iter().all(|it| it.is_complete),
-            losses: losses.into_iter().map(|it| it.message).collect(),
+            is_complete: !events.is_partial && losses.iter().all(|it| it.message.is_complete()),
+            losses: losses.iter().filter_map(|it| it.message.to_entry()).collect(),
             notes,
         }
     }
@@ -133,7 +133,7 @@ impl InspectionService {
     /// Describes what adding partitions to `topic` does to its queues.
     pub(crate) fn growth_warnings(&self, principal: &Principal, topic: &str) -> Vec<String> {
         let Ok(topic) = self.node.topic(topic, "") else { return Vec::new() };
-        self.order_losses(principal, &topic).into_iter().map(|it| it.message.text).collect()
+        self.order_losses(principal, &topic).into_iter().map(|it| it.message.text()).collect()
     }
 
     fn order_losses(&self, principal: &Principal, topic: &TopicView) -> Vec<Finding> {

@@ -4,7 +4,7 @@
 //! marks a result as incomplete, and does not fail it: both reports matter most during an outage.
 
 pub(super) mod attention;
-mod finding;
+mod counts;
 mod loss;
 mod schedules;
 
@@ -16,7 +16,6 @@ use highwater_wire::v1;
 use parking_lot::Mutex;
 
 use self::attention::{Audiences, Expiries};
-pub(crate) use self::finding::UNMATCHED_MESSAGES;
 use super::authorizer::Authorizer;
 use super::dead_letters::DeadLetterService;
 use super::groups::GroupService;

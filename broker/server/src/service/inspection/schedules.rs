@@ -6,9 +6,9 @@ use std::ops::ControlFlow;
 use highwater_wire::schedule::PAGE_MAX;
 use highwater_wire::v1::{self, ScheduleState};
 
-use super::finding::{Count, Finding, Kind};
 use super::{InspectionService, LOOKUP_TIMEOUT};
 use crate::access::{Principal, Resource};
+use crate::findings::{Count, Finding, Kind};
 
 /// A schedule that has been due for this long is late. The shipped alert has the same threshold.
 const LATE_MS: i64 = 60_000;

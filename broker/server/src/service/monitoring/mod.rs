@@ -1,10 +1,7 @@
 //! Health, scraped metrics and the console's statistics.
 
 mod configuration;
-pub(super) mod health;
-mod isolation;
-mod node_faults;
-pub(super) mod outages;
+mod health;
 mod scrape;
 mod shutdown_check;
 pub(super) mod statistics;

@@ -1,6 +1,7 @@
 //! Collects the metrics that are computed at scrape time.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
@@ -29,7 +30,8 @@ struct PartitionLabels<'a> {
 impl MonitoringService {
     /// Returns the current metrics of the node, its disk, its replicas, and the consumer groups and
     /// transactions that it coordinates.
-    pub(crate) async fn scrape_metrics(&self) -> ScrapeFigures {
+    pub(crate) async fn scrape_metrics(self: &Arc<Self>) -> ScrapeFigures {
+        self.refresh_health_metrics();
         let view = self.node.shared_view();
         let (group_lags, transactions, queues) = futures::join!(
             self.group_service.group_lags(),

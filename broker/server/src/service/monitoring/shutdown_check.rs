@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::MonitoringService;
-use super::health::Health;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::NodeId;
+use crate::cluster::{Health, NodeId};
 use crate::error::BrokerError;
+use crate::findings::Kind;
 
 impl MonitoringService {
     pub(crate) async fn health_without(
@@ -48,7 +48,11 @@ impl MonitoringService {
                 why: format!("there is no rack {}; {known}", quoted(rack)),
             });
         }
-        Ok(self.check_shutdown(principal, &nodes, &format!("rack {}", quoted(rack))).await)
+        let subject = format!("rack {}", quoted(rack));
+        let mut health = self.check_shutdown(principal, &nodes, &subject).await;
+        // A node without a rack, or with a mistyped one, may stop with it.
+        health.extend(self.node.rack_notices());
+        Ok(health)
     }
 
     /// `subject` names the nodes in the problems.
@@ -60,13 +64,12 @@ impl MonitoringService {
     ) -> Health {
         let mut health = Health::default();
         if let Err(why) = self.node.catch_up_with_metadata().await {
-            health.problem(format!("the metadata group has no responding leader ({why})"));
+            let cause = format!("the metadata group has no responding leader ({why})");
+            health.push(Kind::MetadataLeaderless.of_cluster(cause));
             return health;
         }
         let name = |topic: &str| self.authorizer.reported_name(principal, topic);
-        for why in self.node.shutdown_blockers_of(nodes, subject, name).await {
-            health.problem(why);
-        }
+        health.extend(self.node.stop_blockers(nodes, subject, name).await);
         health
     }
 }

@@ -32,8 +32,9 @@ pub(crate) use self::snapshot::{
 };
 pub(crate) use self::visible::{Statistics, TopicOrder};
 use super::MonitoringService;
-use super::health::{Findings, Health};
+use super::health::Examination;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::Health;
 use crate::error::BrokerError;
 use crate::net::{ClientIdentity, ClientListing, ConnectedClients};
 use crate::service::partitions::backlog::PartitionOffset;
@@ -50,7 +51,7 @@ pub(super) struct Monitor {
     producers: Arc<RecentProducers>,
     clients: Arc<ConnectedClients>,
     snapshot: Arc<Cached<Snapshot>>,
-    health: Arc<Cached<Findings>>,
+    health: Arc<Cached<Examination>>,
     /// The timestamps of the events that groups will consume next.
     timestamps: Mutex<HashMap<PartitionOffset, i64>>,
 }
@@ -80,6 +81,25 @@ impl MonitoringService {
         principal: &Principal,
     ) -> Result<Health, BrokerError> {
         self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
+        Ok(self.report_health(principal, &*self.recent_examination().await))
+    }
+
+    /// Updates the metric of the cluster's findings, in the background so that no scrape waits for
+    /// a dead node. Only the metadata leader surveys the cluster for it, unless there is none.
+    pub(super) fn refresh_health_metrics(self: &Arc<Self>) {
+        let leader = self.node.metadata_leader();
+        if leader != self.node.id() && leader != 0 && self.node.is_alive(leader) {
+            return self.metrics.set_health_findings(&[]);
+        }
+        let service = Arc::clone(self);
+        let refresh = async move {
+            let findings = service.recent_examination().await.anonymous_findings();
+            service.metrics.set_health_findings(&findings);
+        };
+        self.tasks.spawn(refresh.boxed());
+    }
+
+    async fn recent_examination(self: &Arc<Self>) -> Arc<Examination> {
         let cached = &self.monitor.health;
         if cached.latest().is_some_and(|findings| findings.live_nodes != self.cluster.live_nodes())
         {
@@ -89,12 +109,11 @@ impl MonitoringService {
         let examine = move || {
             async move {
                 let partitions = service.node.shared_view().topics.partition_count();
-                (service.examine_twice().await, partitions)
+                (service.examine_until_sure().await, partitions)
             }
             .boxed()
         };
-        let findings = cached.get(&self.clock, &self.tasks, examine).await;
-        Ok(self.report_health(principal, &findings))
+        cached.get(&self.clock, &self.tasks, examine).await
     }
 
     /// Lists a connection among the connected clients, as the sender of its first request.

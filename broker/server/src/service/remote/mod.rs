@@ -148,6 +148,10 @@ impl RemoteService {
         response
     }
 
+    pub(crate) fn lacks_store(&self) -> bool {
+        self.tiering.lacks_store()
+    }
+
     /// Merges the nodes' reports. A cluster that has never tiered a topic sends no requests.
     async fn gather(
         &self,

@@ -9,7 +9,7 @@ use highwater_wire::v1::{self, TransactionState};
 use super::TransactionService;
 use crate::access::{Principal, Resource};
 use crate::error::BrokerError;
-use crate::service::authorizer::checks::shell_quote;
+use crate::findings::shell_quote;
 use crate::service::partitions::backlog::RESPONSE_TIMEOUT;
 use crate::transactions::{PAGE_MAX, UNFINISHED_STATES};
 

@@ -27,6 +27,7 @@ pub(super) struct ClusterNodeListView {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClusterNodeView {
     id: u64,
+    /// `draining` means that the node is being removed.
     #[cfg_attr(test, schemars(extend("enum" = ["active", "draining"])))]
     state: &'static str,
     alive: bool,
@@ -37,6 +38,13 @@ struct ClusterNodeView {
     replicas: u32,
     version: String,
     rack: String,
+    /// Whether it votes in the metadata group. Null without permission to see the cluster.
+    voter: Option<bool>,
+    /// Null if that is not known.
+    disk_free_bytes: Option<u64>,
+    disk_capacity_bytes: Option<u64>,
+    /// When its drain ends. Null if it is not drained.
+    drained_until_ms: Option<i64>,
 }
 
 #[derive(Serialize)]
@@ -45,15 +53,29 @@ pub(super) struct InstanceListView {
     instances: Vec<InstanceView>,
 }
 
-impl From<v1::Node> for ClusterNodeView {
-    fn from(node: v1::Node) -> Self {
+impl ClusterNodeView {
+    fn new(node: v1::Node, conditions: &[v1::NodeCondition]) -> Self {
+        let condition = conditions.iter().find(|it| it.node_id == node.id);
         let state = match node.state() {
             v1::NodeState::Draining => "draining",
             v1::NodeState::Active | v1::NodeState::Unspecified => "active",
         };
         let v1::Node { id, address, alive, leaders, replicas, version, rack, .. } = node;
         let web_address = Some(address).filter(|address| !address.is_empty());
-        Self { id, state, alive, web_address, leaders, replicas, version, rack }
+        Self {
+            id,
+            state,
+            alive,
+            web_address,
+            leaders,
+            replicas,
+            version,
+            rack,
+            voter: condition.map(|it| it.is_voter),
+            disk_free_bytes: condition.and_then(|it| it.disk_free_bytes),
+            disk_capacity_bytes: condition.and_then(|it| it.disk_capacity_bytes),
+            drained_until_ms: condition.and_then(|it| it.drained_until_ms),
+        }
     }
 }
 
@@ -66,8 +88,10 @@ pub(super) async fn list_nodes(
     let nodes = web.service.cluster().list_nodes(&caller.principal, &|node| {
         node.listeners.get(WEB_LISTENER).cloned().unwrap_or_default()
     })?;
-    Ok(Json(ClusterNodeListView { nodes: nodes.into_iter().map(Into::into).collect() })
-        .into_response())
+    let conditions = web.service.cluster().node_conditions(&caller.principal).await;
+    let conditions = conditions.unwrap_or_default();
+    let nodes = nodes.into_iter().map(|node| ClusterNodeView::new(node, &conditions)).collect();
+    Ok(Json(ClusterNodeListView { nodes }).into_response())
 }
 
 pub(super) async fn list_instances(

@@ -1,4 +1,4 @@
-//! What needs attention, and what a change would destroy. The JSON keys match those of
+//! Health, what needs attention, and what a change would destroy. The JSON keys match those of
 //! `broker-cli cluster health` and `broker-cli apply`.
 
 use std::collections::BTreeMap;
@@ -9,13 +9,43 @@ use axum::extract::State;
 use axum::http::Uri;
 use highwater_wire::v1;
 use highwater_wire::v1::preview_loss_request::Change;
+use highwater_wire::views::health::HealthFindingView;
 use highwater_wire::views::inspection::{Attention, LossPreview};
+use serde::Serialize;
 
 use super::query;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
+
+/// The cluster's health.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct HealthView {
+    /// Whether no finding is a `problem`.
+    healthy: bool,
+    leaderless_partitions: u32,
+    under_replicated_partitions: u32,
+    dead_nodes: Vec<u64>,
+    findings: Vec<HealthFindingView>,
+}
+
+pub(super) async fn health(
+    State(web): State<Arc<Web>>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Json<HealthView>, HttpError> {
+    Parameters::read(query(&uri), &[])?;
+    let report = web.service.inspection().survey_health(&caller.principal, true).await?;
+    Ok(Json(HealthView {
+        healthy: report.is_healthy,
+        leaderless_partitions: report.leaderless_partitions,
+        under_replicated_partitions: report.under_replicated_partitions,
+        findings: report.findings.iter().map(Into::into).collect(),
+        dead_nodes: report.dead_node_ids,
+    }))
+}
 
 pub(super) async fn attention(
     State(web): State<Arc<Web>>,
@@ -24,7 +54,7 @@ pub(super) async fn attention(
 ) -> Result<Json<Attention>, HttpError> {
     Parameters::read(query(&uri), &[])?;
     let attention = web.service.inspection().attention(&caller.principal).await?;
-    Ok(Json(attention.report.clone().into()))
+    Ok(Json(attention.report.into()))
 }
 
 /// Previews deleting a topic, or the trim or the retention that the parameters specify.

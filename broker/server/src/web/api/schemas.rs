@@ -132,6 +132,7 @@ fn responses(generator: &mut SchemaGenerator) {
     generator.subschema_for::<queue_messages::StuckListView>();
     generator.subschema_for::<queues::QueueListView>();
     generator.subschema_for::<queues::QueueView<'_>>();
+    generator.subschema_for::<super::inspection::HealthView>();
     generator.subschema_for::<quotas::QuotaListView>();
     generator.subschema_for::<schedules::ScheduleListView>();
     generator.subschema_for::<topics::TopicListView>();

@@ -9,8 +9,8 @@ use highwater_wire::v1::MoveReason;
 
 use crate::cluster::NodeId;
 use crate::cluster::placement::ClusterState;
-use crate::cluster::placement::moves::{Balancer, Move, Plan, room_for};
-use crate::cluster::planner::Room;
+use crate::cluster::placement::moves::{Balancer, Move, Plan, purpose_of};
+use crate::cluster::planner::Purpose;
 use crate::replica::Step;
 
 /// The controller starts no move while this many make progress, because each adds replicas. A large
@@ -30,6 +30,8 @@ pub(crate) enum MemberAction {
     ChangeMembers(Step),
     /// Removes a drained node from the cluster.
     Retire(NodeId),
+    /// Stops counting a dead node as a member.
+    MarkReplaced(NodeId),
 }
 
 /// Returns the next change. `followers` are the nodes with a replica of the metadata group, and
@@ -50,7 +52,16 @@ pub(crate) fn member_action(
     let mut leaving = state.nodes.iter().filter(|node| node.is_leaving).map(|node| node.id);
     let is_empty =
         |node: &NodeId| !followers.contains(node) && !state.metadata.has_replicas_on(*node);
-    leaving.find(is_empty).map(MemberAction::Retire)
+    leaving.find(is_empty).map(MemberAction::Retire).or_else(|| {
+        // While a change waits, a node that is no longer in the target may still vote.
+        let obsolete =
+            state.nodes.iter().filter(|it| next_step == Step::Done && state.is_obsolete(it));
+        let is_free = |node: &NodeId| {
+            state.metadata.metadata_voters().all(|voter| voter != *node)
+                && !state.metadata.has_replicas_on(*node)
+        };
+        obsolete.map(|it| it.id).find(is_free).map(MemberAction::MarkReplaced)
+    })
 }
 
 /// What a plan is made for.
@@ -135,7 +146,7 @@ impl MoveQueue {
         if self.moves.is_empty() {
             return Vec::new();
         }
-        // A move that waits holds no slot, and one for balance none that a repair needs.
+        // Moves that cannot continue are not counted. A repair competes only with other repairs.
         let (mut all, mut awaited) = (0, 0);
         for partition in state.moving().filter(|it| state.wait_of(it).is_none()) {
             all += 1;
@@ -165,8 +176,8 @@ impl MoveQueue {
                 self.moves.push_front(next);
                 break;
             }
-            let room = if is_background { Room::Safe } else { room_for(reason) };
-            if layout.reserve(&next.added, next.bytes, room).is_ok() {
+            let purpose = if is_background { Purpose::Replacement } else { purpose_of(reason) };
+            if layout.reserve(&next.added, next.load, purpose).is_ok() {
                 all += 1;
                 awaited += usize::from(!is_background);
                 started.push(next);

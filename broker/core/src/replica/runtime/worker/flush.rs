@@ -101,6 +101,9 @@ impl Worker {
         for discarded in take(&mut effects.discarded) {
             self.file_tasks.submit(group, FileTask::Remove(discarded));
         }
+        if let Some(failure) = effects.failure.take() {
+            self.metrics.findings().record_failure(*failure);
+        }
         if effects.appended_entries > 0 {
             output.sync.backlog.bytes += take(&mut effects.appended_bytes);
             output.sync.backlog.entries += take(&mut effects.appended_entries);

@@ -19,8 +19,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
+use super::call::ForwardedCall;
 use super::identity::ForwardedClient;
-use super::relay::Relay;
 use super::{CLIENT_PATH_PREFIX, not_forwarded, target_node, to_status};
 use crate::access::Principal;
 use crate::cluster::NodeId;
@@ -182,10 +182,11 @@ impl Router {
         // finish its unary calls.
         let ending =
             if is_admin || method.is_unary { self.servers.closing.clone() } else { stopping };
-        let relay = Relay { node, silence, ending, tasks: service.tasks.clone(), _permit: permit };
-        let body = if method.is_unary { body } else { relay.request_body(body) };
+        let forwarded =
+            ForwardedCall { node, silence, ending, tasks: service.tasks.clone(), _permit: permit };
+        let body = if method.is_unary { body } else { forwarded.request_body(body) };
         let response = channel.oneshot(Request::from_parts(head, body)).await;
-        let response = response.map_err(|error| relay.failure(error))?;
+        let response = response.map_err(|error| forwarded.failure(error))?;
 
         let has_arrived = response.headers().contains_key(FORWARDER_HEADER);
         if !is_admin && !has_arrived {
@@ -199,7 +200,7 @@ impl Router {
             }),
             // The status is in the headers, so there is no body.
             Some(_) => Ok(response),
-            None => Ok(response.map(|body| relay.response_body(body))),
+            None => Ok(response.map(|body| forwarded.response_body(body))),
         }
     }
 

@@ -13,9 +13,9 @@
 //!
 //! A node that knows only the first kind finds no method at the path of the second.
 
+mod call;
 mod entry;
 mod identity;
-mod relay;
 mod target;
 
 use highwater_wire::admin_socket::TARGET_NODE_KEY;

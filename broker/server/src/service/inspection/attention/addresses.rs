@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use crate::access::Resource;
 use crate::cluster::{NodeId, NodeView};
 use crate::config::{DEFAULT_LISTENER, KAFKA_PREFIX, split_address};
-use crate::service::inspection::finding::{Count, Finding, Kind};
+use crate::findings::{Count, Finding, Kind};
 
 /// The nodes that advertise one address.
 #[derive(Default)]
@@ -77,7 +77,7 @@ mod tests {
             is_draining: false,
         };
         let nodes: Vec<NodeView> = (1..).zip(nodes).map(node).collect();
-        shared_kafka_addresses(nodes.iter()).into_iter().map(|it| it.message.text).collect()
+        shared_kafka_addresses(nodes.iter()).into_iter().map(|it| it.message.text()).collect()
     }
 
     #[test]

@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use highwater_wire::stall::STALL_MS;
 
 use crate::access::{Principal, Resource};
+use crate::findings::{Count, Finding, Kind};
 use crate::service::inspection::InspectionService;
-use crate::service::inspection::finding::{Count, Finding, Kind};
+use crate::service::inspection::counts::count_unconsumed;
 use crate::service::{Backlog, Progress, Statistics};
 
 /// The time lag from which a group must be catching up. The shipped alert has the same threshold.
@@ -79,7 +80,7 @@ pub(super) fn letter_finding(kind: Kind, owner: Resource<'_>, count: Count) -> O
 }
 
 fn assess(name: &str, backlog: Backlog, has_members: bool, now_ms: i64) -> Option<Finding> {
-    let (group, lag) = (Resource::Group(name), Count::unconsumed(backlog.lag, backlog.held_back));
+    let (group, lag) = (Resource::Group(name), count_unconsumed(backlog.lag, backlog.held_back));
     let lagging = |kind, state: &str| {
         Finding::about(kind, group, &format!("{state}, with {} waiting", lag.of("event")))
             .count(lag)

@@ -9,8 +9,8 @@ use highwater_wire::v1;
 
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
+use crate::findings::{Count, Finding, Kind};
 use crate::mirrors::FindingKind;
-use crate::service::inspection::finding::{Count, Finding, Kind};
 use crate::service::inspection::{InspectionService, in_time};
 
 /// The age from which a recovery point is reported. The alert has the same threshold.

@@ -10,8 +10,8 @@ use highwater_wire::v1::{self, QueuePartitionState as State};
 use super::groups::letter_finding;
 use crate::access::Resource;
 use crate::cluster::{QueueId, QueueView};
+use crate::findings::{Count, Finding, Kind};
 use crate::service::inspection::InspectionService;
-use crate::service::inspection::finding::{Count, Finding, Kind};
 use crate::service::{Isolation, Statistics};
 
 /// How long expired messages are reported. Failed schedules are listed for as long.
@@ -158,7 +158,7 @@ mod tests {
             state: state.into(),
             queue: None,
         };
-        assess("q", &summary, true).into_iter().map(|it| it.message.text).collect()
+        assess("q", &summary, true).into_iter().map(|it| it.message.text()).collect()
     }
 
     #[test]

@@ -7,7 +7,7 @@ use highwater_wire::v1;
 
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
-use crate::service::inspection::finding::{Count, Finding, Kind};
+use crate::findings::{Count, Finding, Kind};
 use crate::service::inspection::{InspectionService, LOOKUP_TIMEOUT};
 use crate::tiering::NOT_OWNER;
 
@@ -138,7 +138,7 @@ mod tests {
             ..Default::default()
         });
         let texts: Vec<_> =
-            stalled_topics(&partitions).into_iter().map(|it| it.message.text).collect();
+            stalled_topics(&partitions).into_iter().map(|it| it.message.text()).collect();
         let expected = "topic 'orders' has stalled uploads in 3 partitions; offsets 0 to 9 of \
                         partition 3 have been due for 3m: refused";
         assert_eq!(texts, [expected]);
@@ -148,7 +148,7 @@ mod tests {
     fn no_range_is_named_if_no_upload_is_due() {
         let topic = "orders".to_owned();
         let partition = v1::RemotePartitionStatus { topic, is_stalled: true, ..Default::default() };
-        let text = stalled_topics(&[partition]).remove(0).message.text;
+        let text = stalled_topics(&[partition]).remove(0).message.text();
         assert_eq!(text, "topic 'orders' cannot use the object store in 1 partition");
     }
 }

@@ -8,7 +8,8 @@ use super::Preview;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::QueueView;
 use crate::error::BrokerError;
-use crate::service::inspection::finding::{Count, Finding, Kind};
+use crate::findings::{Count, Finding, Kind};
+use crate::service::inspection::counts::count_unconsumed;
 use crate::service::inspection::{InspectionService, LOOKUP_TIMEOUT};
 use crate::service::{GroupReport, PartitionReport};
 
@@ -91,7 +92,7 @@ fn offset_losses(report: &GroupReport) -> impl Iterator<Item = Finding> {
         let committed = partitions.iter().find(|it| it.committed_offset.is_some())?;
         let topic = Resource::Topic(&committed.topic);
         let held_back = partitions.iter().map(PartitionReport::held_back).sum();
-        let lag = Count::unconsumed(partitions.iter().collect(), held_back);
+        let lag = count_unconsumed(partitions.iter().collect(), held_back);
         let text =
             format!("the group loses its offsets in {topic}, with {} waiting", lag.of("event"));
         Some(Finding::new(Kind::CommittedOffsets, topic, text).count(lag))

@@ -12,10 +12,10 @@ use super::Preview;
 use crate::access::{Principal, Resource};
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{QueueView, TopicView};
+use crate::findings::{Count, Finding, Kind};
 use crate::groups::{dead_letter_topic_of, is_dead_letter_topic};
 use crate::service::Isolation;
 use crate::service::groups::everywhere::DESCRIBED_MAX;
-use crate::service::inspection::finding::{Count, Finding, Kind};
 use crate::service::inspection::{InspectionService, in_time};
 
 /// The offsets that a change deletes.

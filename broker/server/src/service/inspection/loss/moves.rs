@@ -8,8 +8,8 @@ use super::Preview;
 use super::cut::Cut;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
+use crate::findings::{Count, Finding, Kind};
 use crate::service::CallError;
-use crate::service::inspection::finding::{Count, Finding, Kind};
 use crate::service::inspection::{InspectionService, LOOKUP_TIMEOUT};
 
 impl InspectionService {

@@ -13,9 +13,9 @@ use super::cut::Cut;
 use crate::access::{Principal, Resource};
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{QueueRetention, QueueSettings, QueueView, TopicView};
+use crate::findings::{Count, Finding, Kind};
 use crate::service::CallError;
 use crate::service::inspection::InspectionService;
-use crate::service::inspection::finding::{Count, Finding, Kind};
 use crate::service::queues::risks::{Risk, risks};
 
 /// The offset before which each partition loses its events; `None` if that is not known.

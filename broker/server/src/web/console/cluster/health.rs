@@ -5,7 +5,8 @@ use highwater_wire::views::inspection::events_at_risk;
 use maud::{Markup, html};
 
 use super::nodes;
-use crate::service::{DeadNode, Health, Severity};
+use crate::findings::{Kind, Severity};
+use crate::service::{Availability, DeadNode, Health};
 use crate::web::console::ui::text::{duration, number, timestamp};
 
 /// How many lines of a list are shown expanded.
@@ -13,33 +14,67 @@ const FIRST_LINES: usize = 5;
 /// The limit on collapsed lines. The CLI shows all of them.
 const COLLAPSED_LINES_MAX: usize = 200;
 
+/// How much of the cluster works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Healthy,
+    /// There are problems, but every partition and the metadata group have a leader.
+    Degraded,
+    /// Some partitions or the metadata group have no leader.
+    PartlyDown,
+    /// No partition has a leader.
+    Down,
+    /// The responding node reaches no majority, and cannot tell.
+    Unknown,
+}
+
+impl Verdict {
+    pub(super) fn of(health: &Health) -> Self {
+        let Availability { partitions, leaderless_partitions, is_metadata_leaderless } =
+            health.availability;
+        if health.is_healthy() {
+            Self::Healthy
+        } else if health.is_in_minority {
+            Self::Unknown
+        } else if leaderless_partitions == 0 && !is_metadata_leaderless {
+            Self::Degraded
+        } else if leaderless_partitions < partitions {
+            Self::PartlyDown
+        } else {
+            Self::Down
+        }
+    }
+}
+
 pub(in crate::web) fn summary(health: &Health, report: &v1::GetAttentionResponse) -> Markup {
     let risk = events_at_risk(&report.findings);
-    let is_unchecked = report.findings.iter().any(|finding| finding.kind == "unchecked");
-    let (tone, heading) = match health.severity() {
-        Severity::Healthy if risk.is_some() => {
+    let is_unchecked = report.findings.iter().any(|finding| finding.kind == "unchecked")
+        || health.findings(Severity::InProgress).any(|it| Kind::BalanceUnchecked.matches(it));
+    let texts = |severity| Vec::from_iter(health.findings(severity).map(|it| it.text()));
+    let (tone, heading) = match Verdict::of(health) {
+        Verdict::Healthy if risk.is_some() => {
             ("busy", "The cluster is healthy, but events are at risk")
         }
-        Severity::Healthy if is_unchecked => {
+        Verdict::Healthy if is_unchecked => {
             ("busy", "The cluster is healthy, but not everything could be checked")
         }
-        Severity::Healthy => ("good", "The cluster is healthy"),
-        Severity::Degraded => ("busy", "The cluster is degraded"),
-        Severity::PartlyDown => ("bad", "Part of the cluster is down"),
-        Severity::Down => ("bad", "The cluster is down"),
-        Severity::Isolated => ("bad", "This node reaches no majority of the cluster"),
+        Verdict::Healthy => ("good", "The cluster is healthy"),
+        Verdict::Degraded => ("busy", "The cluster is degraded"),
+        Verdict::PartlyDown => ("bad", "Part of the cluster is down"),
+        Verdict::Down => ("bad", "The cluster is down"),
+        Verdict::Unknown => ("bad", "This node reaches no majority of the cluster"),
     };
     html! {
         section class={ "verdict health " (tone) } {
             h1 {
                 (heading)
-                @if risk.is_some() && health.severity() != Severity::Healthy { ", and events are at risk" }
+                @if risk.is_some() && !health.is_healthy() { ", and events are at risk" }
             }
             @if let Some(risk) = &risk { p { "Why: " a href="/attention" { (risk) } "." } }
             (dead_nodes(health))
-            (lines("", health.problems.iter().map(|problem| &problem.text).collect()))
-            (lines("In progress:", health.in_progress.iter().collect()))
-            (lines("Notices:", health.notices().collect()))
+            (lines("", texts(Severity::Problem).iter().collect()))
+            (lines("In progress:", texts(Severity::InProgress).iter().collect()))
+            (lines("Notices:", texts(Severity::Notice).iter().collect()))
         }
     }
 }
@@ -59,7 +94,7 @@ fn dead_node(node: &DeadNode) -> Markup {
         p.dead-node {
             strong { "Node " (node.id) " (" (node.address) ") is unreachable" }
             " since " @if node.may_be_longer { "at least " } (timestamp(node.since_ms))
-            " (" (duration(silent_s.saturating_mul(1_000))) "). " (node.impact) " " (node.remedy)
+            " (" (duration(silent_s.saturating_mul(1_000))) "). " (node.impact) " " (node.response.message.advice)
         }
     }
 }

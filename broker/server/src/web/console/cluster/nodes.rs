@@ -8,7 +8,7 @@ use highwater_wire::v1;
 use maud::html;
 
 use super::{balance, health, node_tables};
-use crate::service::{NodeId, Severity};
+use crate::service::NodeId;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::console::{PageResult, command, done_notice, pages, select_page};
@@ -44,7 +44,8 @@ pub(in crate::web) async fn show(
     let check: Option<(u64, v1::CheckHealthResponse)> = match query.number("without")? {
         Some(node) => Some((
             node,
-            web.service.monitoring().health_without(&caller.principal, node).await?.into(),
+            (&web.service.monitoring().health_without(&caller.principal, node).await?.to_report())
+                .into(),
         )),
         None => None,
     };
@@ -69,7 +70,7 @@ pub(in crate::web) async fn show(
         // The check contacts every partition, so it is not repeated.
         div id="outage" data-refresh[check.is_none()] {
             @if !health.dead_nodes.is_empty() {
-                @let is_degraded = health.severity() == Severity::Degraded;
+                @let is_degraded = health::Verdict::of(&health) == health::Verdict::Degraded;
                 section.verdict .busy[is_degraded] .bad[!is_degraded] { (health::dead_nodes(&health)) }
             }
         }

@@ -4,7 +4,7 @@ use highwater_wire::v1;
 use maud::{Markup, html};
 
 use super::frame::amount;
-use crate::service::UNMATCHED_MESSAGES;
+use crate::findings::Kind;
 use crate::web::console::cluster::findings;
 use crate::web::console::ui::form::CONFIRMED;
 use crate::web::parameters::Parameters;
@@ -24,7 +24,8 @@ pub(super) fn ask(
     can_keep: bool,
 ) -> Option<Markup> {
     let mut others = preview.clone();
-    let unmatched = others.losses.extract_if(.., |it| it.kind == UNMATCHED_MESSAGES).last();
+    let unmatched =
+        others.losses.extract_if(.., |it| it.kind == Kind::UnmatchedMessages.name()).last();
     let is_destructive = others.events != Some(0) || !others.losses.is_empty();
     if unmatched.is_none() && !is_destructive {
         return None;

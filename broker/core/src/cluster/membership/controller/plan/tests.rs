@@ -8,7 +8,7 @@ use highwater_wire::internal::{FinishReassignment, NodeImage, ReassignPartitions
 use super::*;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
-use crate::cluster::placement::moves::cause;
+use crate::cluster::placement::moves::{Stuck, cause};
 use crate::cluster::planner::NodeFacts;
 use crate::cluster::{BalancePolicy, PartitionView, TopicView, command};
 
@@ -35,6 +35,7 @@ fn cluster(racks: &str, placed: &[&[NodeId]]) -> ClusterState {
         metadata: Arc::new(metadata),
         nodes: racks.map(|(id, rack)| NodeFacts { id, rack, ..NodeFacts::default() }).collect(),
         loads: Arc::default(),
+        stalled_moves: [].into(),
         now_ms: 0,
         is_upgrading: false,
         policy: BalancePolicy::default(),
@@ -194,7 +195,7 @@ fn unmeasured_node_gets_no_replica_and_holds_up_only_the_balancing() {
     lose(&mut state, 3);
     state.nodes[4].is_unmeasured = true;
     let plan = Occasion::Repair.plan(&state);
-    assert!(plan.moves.is_empty() && plan.stuck.is_empty(), "{plan:?}");
+    assert_eq!((plan.moves, plan.stuck), (vec![], [((Some(3), Stuck::Unmeasured), 4)].into()));
     state.nodes[4].is_unmeasured = false;
     assert_eq!(repair(&mut state), [[1, 2, 5]; 4]);
 }
@@ -255,7 +256,7 @@ fn users_move_pins_its_partition_unless_it_is_cancelled() {
 }
 
 fn obstacles(state: &ClusterState) -> Vec<String> {
-    state.report().obstacles.iter().map(|it| it.describe(str::to_owned)).collect()
+    state.report().obstacles.iter().map(|it| it.reported(str::to_owned).text()).collect()
 }
 
 #[test]

@@ -5,7 +5,11 @@
 use highwater_wire::v1;
 
 use crate::cluster::NodeId;
-use crate::service::offset_range;
+
+/// Whether a leader has described the partition.
+pub(super) fn is_reported(partition: &v1::Partition) -> bool {
+    !matches!(partition.state(), v1::PartitionState::Leaderless | v1::PartitionState::Unspecified)
+}
 
 /// The faults that a health check has found.
 pub(super) struct NodeFaults<'a> {
@@ -33,15 +37,15 @@ impl NodeFaults<'_> {
     pub(super) fn hide(&self, partition: &v1::Partition) -> bool {
         let may_lead =
             |node: &NodeId| self.unresponsive.contains(node) && self.can_commit(partition, *node);
-        offset_range(partition).is_none() && partition.replicas.iter().any(may_lead)
+        !is_reported(partition) && partition.replicas.iter().any(may_lead)
     }
 
     /// Whether a partition has no leader that can commit. A sleeping leader does not notice a lost
     /// majority at once.
     pub(super) fn is_leaderless(&self, partition: &v1::Partition) -> bool {
-        match offset_range(partition) {
-            Some(_) => !self.can_commit(partition, partition.leader),
-            None => !self.hide(partition),
+        match is_reported(partition) {
+            true => !self.can_commit(partition, partition.leader),
+            false => !self.hide(partition),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Node-level health checks, as opposed to those of replicas.
+//! Asks every node how it is.
 //!
 //! A node that has just died is still considered alive for two election timeouts, so health checks
 //! send every node a request instead of relying on liveness. The responses carry the nodes'
@@ -9,12 +9,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_wire::internal::{GetFoundingStateRequest, GetMembersRequest, GetMembersResponse};
+use highwater_wire::internal::{GetMembersRequest, GetMembersResponse};
+use highwater_wire::v1::{self, RemedyAction};
 
-use super::NodeId;
-use super::membership::majority::GET_MEMBERS_LEVEL;
-use super::node::Node;
-use super::peers::statuses::Connectivity;
+use super::own::stalled_disk;
+use crate::cluster::NodeId;
+use crate::cluster::membership::majority::GET_MEMBERS_LEVEL;
+use crate::cluster::node::Node;
+use crate::cluster::peers::statuses::Connectivity;
+use crate::findings::{Finding, Kind, Severity, Step, THIS_NODE};
 
 /// How long a node has to respond to a health check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,9 +27,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// within four more.
 const SETTLING_TICKS: u32 = 6;
 const SETTLING_TIME_MAX: Duration = Duration::from_secs(1);
-
-const STALLED_DISK: &str =
-    "its disk has stalled: a sync has not returned for over 10 s, so its replicas are not in sync";
 
 /// The data directory of a broker that runs at a member's address, but is not that member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,8 +49,8 @@ pub struct AddressProbes {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct NodeReports {
-    /// Human-readable problems, sorted by node.
-    pub problems: Vec<(NodeId, String)>,
+    /// What each node has found about itself, sorted by node.
+    pub(crate) findings: Vec<(NodeId, v1::HealthFinding)>,
     /// Nodes that did not respond, and from which no node receives messages.
     pub dead: Vec<NodeId>,
     /// Nodes that did not respond, although they are running.
@@ -59,8 +59,8 @@ pub struct NodeReports {
     pub stopping: Vec<NodeId>,
     /// Running nodes whose disks have stalled.
     pub stalled: Vec<NodeId>,
-    own: NodeId,
-    connectivity: Connectivity,
+    pub(crate) own: NodeId,
+    pub(crate) connectivity: Connectivity,
 }
 
 impl NodeReports {
@@ -79,24 +79,47 @@ impl NodeReports {
         [&self.dead, &self.unresponsive, &self.stalled].iter().any(|nodes| nodes.contains(&node))
     }
 
-    /// Describes the broken links, and the unresponsive nodes that nothing else explains.
-    pub fn network_problems(&self) -> Vec<String> {
+    /// Whether two running nodes would still exchange messages without the `stopped` ones.
+    pub(super) fn stays_linked(&self, a: NodeId, b: NodeId, stopped: &[NodeId]) -> bool {
+        self.connectivity.stays_linked(a, b, stopped)
+    }
+
+    /// Reports the broken links, and the unresponsive nodes that nothing else explains.
+    pub(super) fn network_findings(&self) -> Vec<Finding> {
         let own = self.own;
         let is_explained =
             |node: &NodeId| self.is_severed(own, *node) || self.stalled.contains(node);
-        let unexplained = self.unresponsive.iter().filter(|node| !is_explained(node));
-        let unexplained = unexplained
-            .map(|node| format!("node {node} is running, but did not respond to node {own}"));
-        self.connectivity.problems().into_iter().chain(unexplained).collect()
+        let unexplained =
+            self.unresponsive.iter().filter(|node| !is_explained(node)).map(|&node| {
+                let cause = format!("node {node} is running, but did not respond to node {own}");
+                Kind::NodeUnresponsive.of_node(node, cause).remedy([Step::RepairNetwork(node)])
+            });
+        self.connectivity.findings().into_iter().chain(unexplained).collect()
+    }
+
+    /// Returns the nodes' own findings, each with its node as the subject.
+    pub(super) fn named_findings(&self) -> impl Iterator<Item = v1::HealthFinding> {
+        self.findings.iter().cloned().map(|(node, mut finding)| {
+            (finding.resource, finding.name) = ("node".to_owned(), node.to_string());
+            finding.cause.insert_str(0, &format!("node {node}: "));
+            let steps = finding.remedies.iter_mut().flat_map(|remedy| &mut remedy.steps);
+            for step in
+                steps.filter(|it| it.node_id == THIS_NODE && it.action() != RemedyAction::Run)
+            {
+                step.node_id = node;
+            }
+            finding
+        })
     }
 }
 
 /// For how long no message has arrived from a node.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct Silence {
     pub duration: Duration,
     /// Whether none has arrived since this node started.
-    pub is_since_start: bool,
+    pub(crate) is_since_start: bool,
 }
 
 impl Node {
@@ -115,56 +138,41 @@ impl Node {
     /// serves everything. Returns false if it already does.
     #[doc(hidden)]
     pub fn announce_stop(&self) -> bool {
-        !self.inner.readiness.is_stop_announced.swap(true, Ordering::SeqCst)
+        let is_first = !self.inner.readiness.is_stop_announced.swap(true, Ordering::SeqCst);
+        // The other nodes would otherwise take a quick stop for a crash.
+        self.broadcast_status(self.own_status());
+        is_first
     }
 
     /// Whether the node is stopping, or about to.
-    pub(super) fn is_stop_announced(&self) -> bool {
+    pub(crate) fn is_stop_announced(&self) -> bool {
         self.inner.readiness.is_stop_announced.load(Ordering::SeqCst)
-    }
-
-    /// Returns why this node is not ready for clients.
-    fn readiness_problems(&self) -> impl Iterator<Item = String> {
-        let is_starting = !self.is_caught_up() || self.replicas_behind() != Some(0);
-        let problems = [
-            self.is_stop_announced().then_some("it is shutting down"),
-            is_starting.then_some("it is not ready yet: it is catching up with the other nodes"),
-        ];
-        problems.into_iter().flatten().map(str::to_owned).chain(self.unconfirmed_reason())
-    }
-
-    /// Whether clients could not use a partition that this node leads. A load balancer does not
-    /// route to a node that is not ready, even if some of its replicas are in sync.
-    pub(crate) fn declines_leadership(&self) -> bool {
-        self.readiness_problems().next().is_some()
-            || self.engine().is_disk_nearly_full()
-            || self.cannot_lead().is_some()
-    }
-
-    /// Returns this node's problems, apart from those of its replicas.
-    pub(crate) fn own_problems(&self) -> Vec<String> {
-        let disk = "its disk is full: publishing to it is refused until space is freed";
-        let disk = self.is_disk_full().then(|| disk.to_owned());
-        let clock = self.inner.cluster_clock.problem().map(|problem| problem.to_string());
-        let stall = self.is_disk_stalled(self.id()).then(|| STALLED_DISK.to_owned());
-        disk.into_iter().chain(stall).chain(self.readiness_problems()).chain(clock).collect()
     }
 
     /// Returns the problems of each node that responds.
     pub async fn nodes_problems(&self) -> Vec<(NodeId, String)> {
-        self.node_reports().await.problems
+        let findings = self.node_reports().await.findings.into_iter();
+        let problems = findings.filter(|(_, it)| it.severity() == Severity::Problem);
+        problems.map(|(node, it)| (node, it.text())).collect()
     }
 
     /// Requests a health report from every node.
     #[doc(hidden)]
     pub async fn node_reports(&self) -> NodeReports {
+        self.request_node_reports(&[]).await
+    }
+
+    /// The nodes that are `to_stop` first check that they could start again.
+    pub(super) async fn request_node_reports(&self, to_stop: &[NodeId]) -> NodeReports {
         let (view, own, clock) = (self.shared_view(), self.id(), &self.inner.deps.clock);
         // This node's status is the oldest one, so any silence in it shows in the others too.
         let (mut statuses, started_at) = (self.node_statuses(), clock.monotonic());
         let requests = view.nodes.values().map(|node| {
             let timeout = if statuses.reaches(node.id) { RESPONSE_TIMEOUT } else { PROBE_TIMEOUT };
             async move {
-                let response = self.fetch_node_health(node.id, &node.internal_address);
+                let wants_start_check = to_stop.contains(&node.id);
+                let request = GetMembersRequest { wants_start_check, ..Default::default() };
+                let response = self.fetch_node_health(node.id, &node.internal_address, request);
                 (node.id, tokio::time::timeout(timeout, response).await.ok().flatten())
             }
         });
@@ -175,7 +183,13 @@ impl Node {
             match response {
                 Some(response) => {
                     reports.stopping.extend(response.is_stopping.then_some(node));
-                    reports.problems.extend(response.problems.into_iter().map(|it| (node, it)));
+                    let mut findings = response.findings;
+                    if findings.is_empty() {
+                        let problems = response.problems.into_iter();
+                        findings
+                            .extend(problems.map(|it| Kind::NodeProblem.of_cluster(it).message));
+                    }
+                    reports.findings.extend(findings.into_iter().map(|it| (node, it)));
                     if node == own {
                         continue;
                     }
@@ -207,9 +221,9 @@ impl Node {
         }
         reports.stalled = statuses.stalled().collect();
         for node in reports.stalled.iter().filter(|node| reports.unresponsive.contains(node)) {
-            reports.problems.push((*node, STALLED_DISK.to_owned()));
+            reports.findings.push((*node, stalled_disk(*node).message));
         }
-        reports.problems.sort_by_key(|(node, _)| *node);
+        reports.findings.sort_by_key(|(node, _)| *node);
         reports.dead.sort_unstable();
         reports.unresponsive.sort_unstable();
         reports
@@ -221,8 +235,7 @@ impl Node {
         let metadata = self.metadata();
         let silent = metadata.nodes.values().filter(|node| !self.is_alive(node.id));
         let requests = silent.map(|node| async move {
-            let request = GetFoundingStateRequest::default();
-            let state = self.inner.deps.calls.get_founding_state(&node.internal_address, request);
+            let state = self.identify_peer(&node.internal_address);
             Some((node, tokio::time::timeout(PROBE_TIMEOUT, state).await.ok()?.ok()?))
         });
         let mut probes = AddressProbes::default();
@@ -251,21 +264,25 @@ impl Node {
     pub async fn accepts_leadership(&self, node: NodeId) -> bool {
         let view = self.shared_view();
         let Some(found) = view.nodes.get(&node) else { return false };
-        let response = self.fetch_node_health(node, &found.internal_address);
+        let response = self.fetch_node_health(node, &found.internal_address, Default::default());
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok().flatten();
         response.is_some_and(|response| !response.declines_leadership)
     }
 
-    async fn fetch_node_health(&self, node: NodeId, address: &str) -> Option<GetMembersResponse> {
-        let (calls, request) = (&self.inner.deps.calls, GetMembersRequest::default());
+    async fn fetch_node_health(
+        &self,
+        node: NodeId,
+        address: &str,
+        request: GetMembersRequest,
+    ) -> Option<GetMembersResponse> {
+        let calls = &self.inner.deps.calls;
         if node == self.id() {
             Some(self.led_group_members(&request).await)
         } else if !self.is_alive(node) {
             None
         } else if self.inner.peers.level(node) < GET_MEMBERS_LEVEL {
             // This node is too old to report problems, but any response shows that it is running.
-            let response = calls.get_founding_state(address, GetFoundingStateRequest::default());
-            response.await.ok().map(|_| GetMembersResponse::default())
+            self.identify_peer(address).await.ok().map(|_| GetMembersResponse::default())
         } else {
             calls.get_members(address, request).await.ok()
         }

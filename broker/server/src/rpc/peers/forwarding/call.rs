@@ -23,7 +23,7 @@ use crate::rpc::silence::SilenceTimer;
 const SILENT_LINGER: Duration = Duration::from_secs(1);
 
 /// The state of one forwarded call.
-pub(super) struct Relay {
+pub(super) struct ForwardedCall {
     pub(super) node: NodeId,
     /// The timer of the client's connection.
     pub(super) silence: SilenceTimer,
@@ -35,12 +35,12 @@ pub(super) struct Relay {
 }
 
 /// A response that is being relayed.
-struct RelayedResponse {
-    relay: Relay,
+struct ForwardedResponse {
+    call: ForwardedCall,
     body: Body,
 }
 
-impl Relay {
+impl ForwardedCall {
     /// Relays a request stream. The target cannot see the client's connection, but treats a silent
     /// client differently from one that disconnected, so a trailer reports the silence.
     pub(super) fn request_body(&self, body: Body) -> Body {
@@ -73,10 +73,11 @@ impl Relay {
     /// Relays a response. If the target fails or this node stops, it ends with a retriable status
     /// instead of a reset.
     pub(super) fn response_body(self, body: Body) -> Body {
-        let response = RelayedResponse { relay: self, body };
+        let response = ForwardedResponse { call: self, body };
         let frames = stream::unfold(Some(response), |response| async move {
             let mut response = response?;
-            let RelayedResponse { relay: Relay { node, ending, .. }, body } = &mut response;
+            let ForwardedResponse { call: ForwardedCall { node, ending, .. }, body } =
+                &mut response;
             let node = *node;
             let frame = tokio::select! {
                 frame = body.frame() => frame?.map_err(|status| interrupted(node, status.message())),
@@ -94,11 +95,11 @@ impl Relay {
     }
 }
 
-impl Drop for RelayedResponse {
+impl Drop for ForwardedResponse {
     fn drop(&mut self) {
-        if !self.body.is_end_stream() && self.relay.silence.is_silent() {
+        if !self.body.is_end_stream() && self.call.silence.is_silent() {
             let body = std::mem::take(&mut self.body);
-            self.relay.tasks.spawn(async move {
+            self.call.tasks.spawn(async move {
                 tokio::time::sleep(SILENT_LINGER).await;
                 drop(body);
             });

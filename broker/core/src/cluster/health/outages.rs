@@ -1,30 +1,27 @@
 //! Describes a dead node in one line: since when, what still works, and what to do.
 
-use std::fmt;
 use std::time::Duration;
 
+use highwater_wire::internal::NodeImage;
+use highwater_wire::timestamp::rfc3339;
 use highwater_wire::v1;
-use prost_types::Timestamp;
 
-use crate::cluster::{NodeId, NodeView, Silence, WrongDirectory};
-
-/// The most unavailable topics that a line names. The rest are only counted.
-const TOPICS_NAMED_MAX: usize = 5;
+use super::reports::{Silence, WrongDirectory};
+use crate::cluster::NodeId;
+use crate::findings::{Finding, Kind, Step, list_topics};
 
 /// What the rest of the cluster can do.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Availability {
-    pub(super) partitions: usize,
-    pub(super) leaderless_partitions: usize,
-    pub(super) is_metadata_leaderless: bool,
+pub struct Availability {
+    pub partitions: usize,
+    pub leaderless_partitions: usize,
+    pub is_metadata_leaderless: bool,
 }
 
 /// A dead node, and the partitions with a replica on it.
 #[derive(Debug)]
 pub(super) struct Outage {
-    pub(super) node: NodeView,
-    /// Whether the node may rejoin with an empty data directory.
-    is_awaited: bool,
+    pub(super) node: NodeImage,
     wrong_directory: Option<WrongDirectory>,
     partitions: usize,
     leaderless_partitions: usize,
@@ -34,36 +31,23 @@ pub(super) struct Outage {
 
 /// A dead node, as it is reported to one user.
 #[derive(Debug)]
-pub(crate) struct DeadNode {
-    pub(crate) id: NodeId,
-    pub(crate) address: String,
+pub struct DeadNode {
+    pub id: NodeId,
+    pub address: String,
     /// When its last message arrived, or else when the reporting node started.
-    pub(crate) since_ms: i64,
+    pub since_ms: i64,
     /// Whether it was dead already when the reporting node started.
-    pub(crate) may_be_longer: bool,
-    pub(crate) silent_for: Duration,
+    pub may_be_longer: bool,
+    pub silent_for: Duration,
     /// What still works.
-    pub(crate) impact: String,
-    /// What to do.
-    pub(crate) remedy: String,
-    /// Whether waiting cannot bring it back.
-    pub(super) needs_operator: bool,
+    pub impact: String,
+    /// What to do. Its cause is empty, because the other fields hold that.
+    pub response: Finding,
 }
 
 impl Outage {
-    pub(super) fn new(
-        node: NodeView,
-        is_awaited: bool,
-        wrong_directory: Option<WrongDirectory>,
-    ) -> Self {
-        Self {
-            node,
-            is_awaited,
-            wrong_directory,
-            partitions: 0,
-            leaderless_partitions: 0,
-            topics: Vec::new(),
-        }
+    pub(super) fn new(node: NodeImage, wrong_directory: Option<WrongDirectory>) -> Self {
+        Self { node, wrong_directory, partitions: 0, leaderless_partitions: 0, topics: Vec::new() }
     }
 
     /// Counts a partition if it has a replica on the node. Partitions must be grouped by topic.
@@ -94,10 +78,7 @@ impl Outage {
             may_be_longer: silence.is_since_start,
             silent_for: silence.duration,
             impact: self.impact(cluster, name),
-            remedy: self.remedy(cluster),
-            needs_operator: self.wrong_directory.is_some()
-                && !self.is_awaited
-                && !self.node.is_draining,
+            response: self.response(cluster),
         }
     }
 
@@ -115,12 +96,7 @@ impl Outage {
             ),
         };
         if self.leaderless_partitions > 0 && leaderless_partitions < partitions {
-            let mut topics: Vec<String> =
-                self.topics.iter().take(TOPICS_NAMED_MAX).map(|it| name(it)).collect();
-            if self.topics.len() > topics.len() {
-                topics.push(format!("and {} more", self.topics.len() - topics.len()));
-            }
-            let (count, topics) = (self.leaderless_partitions, topics.join(", "));
+            let (count, topics) = (self.leaderless_partitions, list_topics(&self.topics, name));
             text += &format!(", but not on {count} of this node's ({topics})");
         }
         if is_metadata_leaderless {
@@ -129,57 +105,75 @@ impl Outage {
         text + "."
     }
 
-    fn remedy(&self, cluster: Availability) -> String {
-        let id = self.node.id;
-        let add_node = format!("'broker-cli cluster add-node {id}'");
-        let then_recover = match self.leaderless_partitions {
-            0 => "",
-            _ => ", then 'broker-cli cluster recover --all'",
-        };
+    fn response(&self, cluster: Availability) -> Finding {
+        let NodeImage { id, awaits_directory, is_draining, .. } = self.node;
+        let (add_node, remove_node) =
+            (format!("cluster add-node {id}"), format!("cluster remove-node {id}"));
+        let (start, start_empty) = (Step::Start(id), Step::StartEmpty(id));
+        let recover =
+            (self.leaderless_partitions > 0).then_some(Step::Run("cluster recover --all"));
+        let then_recover = recover.map_or("", |_| ", then 'broker-cli cluster recover --all'");
+        let finding = Kind::NodeDown
+            .of_node(id, "")
+            .needs_operator(self.wrong_directory.is_some() && !awaits_directory && !is_draining);
+        // A node that does not respond may be running behind a broken network.
+        let reconnect = self.wrong_directory.is_none().then_some(Step::RepairNetwork(id));
+        let restart = |finding: Finding| finding.remedy([start]).remedy(reconnect);
         match self.wrong_directory {
-            Some(WrongDirectory::Empty) if self.is_awaited => "It is about to rejoin.".to_owned(),
-            _ if self.is_awaited => {
-                "Start it with an empty data directory and the cluster's seeds.".to_owned()
+            Some(WrongDirectory::Empty) if awaits_directory && !cluster.is_metadata_leaderless => {
+                finding.advise("It is about to rejoin.")
             }
-            wrong if cluster.is_metadata_leaderless => format!(
-                "Start it again{}; if most nodes are lost for good, run 'broker-cli cluster recover --metadata'.",
-                if wrong.is_some() { " with its old data directory" } else { "" }
-            ),
-            _ if self.node.is_draining && self.leaderless_partitions > 0 => {
-                "To finish its removal, start it again or run 'broker-cli cluster recover --all'."
-                    .to_owned()
+            _ if awaits_directory && !cluster.is_metadata_leaderless => finding
+                .advise("Start it with an empty data directory and the cluster's seeds.")
+                .remedy([start_empty]),
+            wrong if cluster.is_metadata_leaderless => restart(finding)
+                .advise(format!(
+                    "Start it again{}; if most nodes are lost for good, run 'broker-cli cluster recover --metadata'.",
+                    if wrong.is_some() { " with its old data directory" } else { "" }
+                ))
+                .remedy([Step::Run("cluster recover --metadata")]),
+            _ if is_draining && recover.is_some() => restart(finding)
+                .advise("To finish its removal, start it again or run 'broker-cli cluster recover --all'.")
+                .remedy(recover),
+            _ if is_draining => {
+                restart(finding).advise("Start it again, or wait until its removal has finished.")
             }
-            _ if self.node.is_draining => {
-                "Start it again, or wait until its removal has finished.".to_owned()
-            }
-            Some(WrongDirectory::Empty) => format!(
-                "It is running with an empty data directory; if the old one is lost for good, run {add_node}{then_recover}."
-            ),
-            Some(WrongDirectory::OtherCluster) => format!(
-                "It is running with another cluster's data directory; if its own is lost for good, start it with an \
-                 empty one and this cluster's seeds, and run {add_node}{then_recover}."
-            ),
-            None => format!(
-                "Start it again; if it is lost for good, add a node and run 'broker-cli cluster remove-node {id}'{then_recover}."
-            ),
+            Some(WrongDirectory::Empty) => restart(finding)
+                .advise(format!(
+                    "It is running with an empty data directory; if the old one is lost for good, run \
+                     'broker-cli {add_node}'{then_recover}."
+                ))
+                .remedy([Step::Run(&add_node)].into_iter().chain(recover)),
+            Some(WrongDirectory::OtherCluster) => restart(finding)
+                .advise(format!(
+                    "It is running with another cluster's data directory; if its own is lost for good, start it with an \
+                     empty one and this cluster's seeds, and run 'broker-cli {add_node}'{then_recover}."
+                ))
+                .remedy([start_empty, Step::Run(&add_node)].into_iter().chain(recover)),
+            None => restart(finding)
+                .advise(format!(
+                    "Start it again; if it is lost for good, add a node and run 'broker-cli {remove_node}'{then_recover}."
+                ))
+                .remedy([Step::AddNode(id), Step::Run(&remove_node)].into_iter().chain(recover)),
         }
     }
 }
 
-impl fmt::Display for DeadNode {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { id, address, impact, remedy, .. } = self;
+impl DeadNode {
+    pub(super) fn to_finding(&self) -> v1::HealthFinding {
+        let Self { id, address, impact, .. } = self;
         let at_least = if self.may_be_longer { "at least " } else { "" };
-        let since = Timestamp { seconds: self.since_ms / 1_000, nanos: 0 };
+        let since = rfc3339(self.since_ms);
         let (length, unit) = match self.silent_for.as_secs() {
             seconds @ ..120 => (seconds, "s"),
             seconds @ 120..7_200 => (seconds / 60, "min"),
             seconds => (seconds / 3_600, "h"),
         };
-        write!(
-            formatter,
-            "node {id} ({address}) is unreachable since {at_least}{since} ({length} {unit}). {impact} {remedy}"
-        )
+        let mut finding = self.response.message.clone();
+        finding.cause = format!(
+            "node {id} ({address}) is unreachable since {at_least}{since} ({length} {unit}). {impact}"
+        );
+        finding
     }
 }
 
@@ -195,20 +189,13 @@ mod tests {
 
     #[test]
     fn line_states_since_when_what_works_and_what_to_do() {
-        let node = NodeView {
-            id: 3,
-            internal_address: "node3:7421".into(),
-            listeners: Default::default(),
-            version: String::new(),
-            rack: String::new(),
-            is_draining: false,
-        };
-        let mut outage = Outage::new(node, false, None);
+        let node = NodeImage { id: 3, internal_address: "node3:7421".into(), ..Default::default() };
+        let mut outage = Outage::new(node, None);
         let line = |outage: &Outage, leaderless_partitions| {
             let cluster =
                 Availability { partitions: 4, leaderless_partitions, ..Default::default() };
             let silence = Silence { duration: Duration::from_secs(180), is_since_start: false };
-            outage.report(cluster, silence, 240_500, str::to_uppercase).to_string()
+            outage.report(cluster, silence, 240_500, str::to_uppercase).to_finding().text()
         };
         outage.count("bills", &partition(1, &[1, 2], &[1, 2]), false);
         outage.count("orders", &partition(1, &[1, 2, 3], &[1, 2]), false);

@@ -253,11 +253,13 @@ pub(crate) async fn check_safe_to_stop(
 ) -> Result<(), Failure> {
     let attempt = async || {
         let admin = session.connect().await?.admin();
-        let checked = match stop {
-            Stop::Node(node) => admin.check_health(Some(*node)).await,
-            Stop::Rack(rack) => admin.check_health_without_rack(rack).await,
+        let check = async {
+            match stop {
+                Stop::Node(node) => admin.check_health(Some(*node)).await,
+                Stop::Rack(rack) => admin.check_health_without_rack(rack).await,
+            }
         };
-        session.with_timeout(HEALTH_CONTEXT, std::future::ready(checked)).await
+        session.with_timeout(HEALTH_CONTEXT, check).await
     };
     let check = match wait {
         true => repeat_until_safe(session, attempt, HealthCheck::clone).await?,

@@ -270,12 +270,14 @@ impl Survey {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let cause = format!(
-            "node {}{more} stayed down and was replaced, so nothing depends on it",
-            format_list(&named)
-        );
-        let advice = "it may return, unless you run 'broker-cli cluster remove-node'";
-        (!named.is_empty()).then(|| Kind::NodeReplaced.of_cluster(cause).advise(advice))
+        let (subject, verb) = if replaced.len() == 1 { ("node", "was") } else { ("nodes", "were") };
+        let cause =
+            format!("{subject} {}{more} stayed down and {verb} replaced", format_list(&named));
+        let advice =
+            "a replaced node may return, unless you run 'broker-cli cluster remove-node ID'";
+        let removals = Vec::from_iter(named.iter().map(|id| format!("cluster remove-node {id}")));
+        let notice = Kind::NodeReplaced.of_cluster(cause).advise(advice);
+        (!named.is_empty()).then(|| notice.remedy(removals.iter().map(|it| Step::Run(it))))
     }
 }
 

@@ -199,6 +199,31 @@ async fn replace_without_commands(count: u64, settings: Settings) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn paused_node_that_was_replaced_rejoins() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut members =
+        Members::start_with(dir.path(), Path::new(BROKER), |_| vec![REPLACE_SOON]).await;
+    members.join(4).await;
+    let paused = members.nodes.remove(2);
+    let client = members.client().await;
+    let is_replaced = |expected: bool| {
+        let admin = client.admin();
+        async move {
+            let conditions = admin.node_conditions().await.unwrap_or_default();
+            conditions.iter().any(|it| it.node_id == paused.id && it.is_replaced == expected)
+        }
+    };
+    paused.process.pause();
+    until("its replacement", || is_replaced(true)).await;
+    client.admin().create_topic(NewTopic::new(TOPIC)).await.unwrap();
+    paused.process.resume();
+    until("its return", || is_replaced(false)).await;
+    healthy(&client).await;
+    let returned = Client::builder().servers(&*paused.process.client_address).connect().await;
+    returned.unwrap().admin().get_topic(TOPIC).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn two_of_three_machines_are_replaced_without_a_command() {
     replace_without_commands(2, |_| vec![REPLACE_SOON]).await;
 }

@@ -147,16 +147,19 @@ impl Node {
     /// Runs until the metadata leader rejects this node as a member, then fails the node.
     /// Membership is checked only while there is no contact with the leader.
     pub(crate) async fn watch_membership(&self) {
-        let mut may_have_returned = false;
+        let (clock, mut may_have_returned) = (&self.inner.deps.clock, false);
         loop {
+            let overdue_at = clock.monotonic() + 2 * CHECK_INTERVAL;
             let _ =
                 tokio::time::timeout(CHECK_INTERVAL, self.inner.membership.unregistered.notified())
                     .await;
+            // After a pause of the process, buffered messages make the leader seem to be in contact.
+            let was_paused = clock.monotonic() >= overdue_at;
             if !self.is_caught_up() {
                 // The local metadata replica was replaced, or the directory has gone back.
                 self.register().await;
             }
-            if self.is_alive(self.metadata_leader()) {
+            if self.is_alive(self.metadata_leader()) && !was_paused {
                 // A learner holds no election, so nothing else tells it that its replica is obsolete.
                 if may_have_returned {
                     may_have_returned = self.adopt_assigned_metadata_replica().await.is_err();
@@ -168,6 +171,10 @@ impl Node {
             self.search(0).await;
             if let Some(outcome) = self.fetch_leader_rejection(&self.node_started_command()).await {
                 return self.fail_rejected(&outcome);
+            }
+            if self.was_replaced() {
+                // The next round repeats this.
+                _ = self.adopt_assigned_metadata_replica().await;
             }
         }
     }

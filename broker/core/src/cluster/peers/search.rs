@@ -1,6 +1,7 @@
 //! Searches for the other nodes while the metadata leader is unreachable, since all of their
 //! addresses may have changed. `addresses` merges the results.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -8,8 +9,7 @@ use highwater_wire::internal::{FoundingMember, GetFoundingStateRequest};
 
 use crate::backoff::Backoff;
 use crate::cluster::node::Node;
-use crate::cluster::peer::PeerError;
-use crate::cluster::peer::PeerState;
+use crate::cluster::peer::{PeerError, PeerState};
 
 /// The backoff between searches. A restart with unchanged addresses usually reconnects before the
 /// first search.
@@ -101,6 +101,10 @@ impl Node {
             response.caller_run.iter().for_each(|remembered| runs.check(remembered));
             if let Some(own) = response.nodes.iter().find(|node| node.id == self.id()) {
                 runs.check_counter(&own.incarnation, own.boot_counter);
+            } else if response.metadata_index > self.metadata().applied_index
+                && self.metadata().nodes.contains_key(&self.id())
+            {
+                self.inner.confirmation.was_replaced.store(true, Ordering::Release);
             }
             self.learn_fences(&response.fences);
             self.inner.addresses.merge_reports(response.nodes.clone(), response.metadata_index);

@@ -136,7 +136,15 @@ impl NodeStatuses {
     /// is zero if another one does.
     pub(crate) fn down_for(&self, node: NodeId) -> Option<Duration> {
         // A node that sends, but receives nothing, is as useless as one that is down.
-        let silence = |peer| self.silence(peer, node).or_else(|| self.silence(node, peer));
+        let deafness = |peer| {
+            let silence = *self.silence(node, peer)?;
+            // It is not at fault for the time before the peer started.
+            Some(match self.by_node.get(&peer)?.uptime_ms.filter(|it| *it < silence.silent_ms) {
+                Some(silent_ms) => SilentPeer { silent_ms, is_since_start: true, ..silence },
+                None => silence,
+            })
+        };
+        let silence = |peer| self.silence(peer, node).copied().or_else(|| deafness(peer));
         let own = silence(self.own)?;
         // A node that has restarted since knows only a lower bound.
         let (mut at_least_ms, mut last_seen_ms) = (own.silent_ms, None::<u64>);

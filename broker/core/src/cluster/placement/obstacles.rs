@@ -63,8 +63,8 @@ impl ClusterState {
         let unfit: Vec<(NodeId, Unfit)> = unfit.collect();
         let (why, advice) = match stuck {
             Stuck::NoRoom if is_lost => (
-                "no other live node has the open files for them, and the space to stay below 80 % \
-                 of its disk",
+                "every other live node already holds their partitions, or lacks the open files for \
+                 them, or the space to stay below 80 % of its disk",
                 "start that node, add another, or free space",
             ),
             Stuck::NoRoom => (

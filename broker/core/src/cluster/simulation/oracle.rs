@@ -473,7 +473,8 @@ fn unable_leader(world: &World, partition: &PartitionView) -> Option<Concern> {
         let is_resting = world.is_in_maintenance(node) || world.is_leaving(node);
         can_follow(node) && !is_resting && world.has_listener(node)
     };
-    let leader = log.leader.filter(|it| !can_serve(*it))?;
+    let leader =
+        log.leader.filter(|it| !can_serve(*it) && !world.machines.has_stale_statuses(*it))?;
     let is_in_sync = |it: &NodeId| log.is_in_sync(world, *it);
     let followers =
         || nodes_of(&partition.replicas).filter(is_in_sync).filter(|it| can_follow(*it));

@@ -5,6 +5,7 @@
 //! period starts when the request is sent, on this node's clock, so a slow response can only
 //! shorten the period.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_wire::internal::GetMembersRequest;
@@ -36,6 +37,10 @@ impl Node {
     /// Returns the reason why [`Self::check_confirmed`] fails, if it does.
     pub(crate) fn unconfirmed_reason(&self) -> Option<String> {
         let confirmation = &self.inner.confirmation;
+        // It receives no metadata, so it would even accept events for topics that were deleted.
+        if self.was_replaced() {
+            return Some("the node was replaced while it was away, and is rejoining".to_owned());
+        }
         let expires_at = confirmation.expires_at();
         if self.inner.deps.clock.monotonic() < expires_at || !self.may_enforce_access() {
             return None;
@@ -51,6 +56,11 @@ impl Node {
             "the node has not confirmed users and permissions with a majority {period}, so it \
              serves only its admin socket"
         ))
+    }
+
+    /// Whether this node has learned that it stopped being a member, and has not caught up since.
+    pub(crate) fn was_replaced(&self) -> bool {
+        self.inner.confirmation.was_replaced.load(Ordering::Acquire)
     }
 
     /// Whether authorization is on, or could have been turned on without this node noticing. If

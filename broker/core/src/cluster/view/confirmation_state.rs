@@ -1,6 +1,6 @@
 //! Tracks when a node's latest confirmation of its metadata expires (ADR 29).
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Settings that determine when a node with stale metadata must stop serving clients.
@@ -28,11 +28,13 @@ pub(crate) struct Confirmation {
     pub(crate) policy: ConfirmationPolicy,
     /// Expiry time on the monotonic clock; 0 until the first confirmation after startup.
     expires_at_ms: AtomicU64,
+    /// Whether a peer's newer metadata has lacked this node since then.
+    pub(crate) was_replaced: AtomicBool,
 }
 
 impl Confirmation {
     pub(crate) fn new(policy: ConfirmationPolicy) -> Self {
-        Self { policy, expires_at_ms: AtomicU64::new(0) }
+        Self { policy, expires_at_ms: AtomicU64::new(0), was_replaced: AtomicBool::new(false) }
     }
 
     pub(crate) fn expires_at(&self) -> Duration {
@@ -44,5 +46,6 @@ impl Confirmation {
         let until = requested_at + self.policy.age_max;
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         self.expires_at_ms.fetch_max(until_ms, Ordering::AcqRel);
+        self.was_replaced.store(false, Ordering::Release);
     }
 }

@@ -11,5 +11,5 @@ class PlantedBugs(unittest.TestCase):
         self.assertEqual(switches, len(BUGS))
 
     def test_every_invariant_has_a_bug(self):
-        invariants = {f"C{number}" for number in range(1, 7)} | {"A1", "A2", "A3"}
+        invariants = {f"C{number}" for number in range(1, 10)} | {"A1", "A2", "A3"}
         self.assertEqual({bug.invariant for bug in BUGS}, invariants)

@@ -270,8 +270,12 @@ impl NodeStatuses {
         let has_store = metadata.tiering.topics().next().is_some()
             && self.by_node.values().any(|status| !status.lacks_store);
         let facts = metadata.nodes.values().map(|node| {
-            let is_missing = |name: &&&String| node.listeners.iter().all(|it| it.name != ***name);
             let status = self.by_node.get(&node.id);
+            // An older release reports no boot counter. It may gain its listener only by the upgrade,
+            // which its unfitness would then hold up.
+            let is_current = status.is_some_and(|it| it.boot_counter > 0);
+            let is_missing =
+                |name: &&&String| is_current && node.listeners.iter().all(|it| it.name != ***name);
             let disk = status.filter(|it| it.disk_capacity_bytes > 0).map(|it| Disk {
                 capacity_bytes: it.disk_capacity_bytes,
                 free_bytes: it.disk_free_bytes,

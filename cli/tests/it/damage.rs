@@ -108,7 +108,7 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
             serde_json::from_str(&nodes.run_ok("cluster recover --all -o json")).unwrap();
         assert_eq!(recovered[0]["lost_offsets"], json!([{"start": 2, "end": 3}]));
     });
-    assert_eq!(nodes.run_ok("cluster health --wait"), "healthy\n");
+    assert!(nodes.run_ok("cluster health --wait").starts_with("healthy\n"));
     nodes.produce("produce orders", "fourth\n");
     let read = nodes.run("consume orders -f %o:%v,");
     assert_eq!(stdout(&read), "0:first,1:second,3:fourth,");

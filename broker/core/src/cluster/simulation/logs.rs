@@ -12,9 +12,6 @@ use crate::cluster::placement::ClusterState;
 use crate::cluster::placement::leadership::Abdication;
 use crate::cluster::{GroupId, NodeId, PartitionView};
 
-/// A node rejects clients once it has been without the metadata leader for this long.
-pub(super) const UNCONFIRMED_AFTER_S: u64 = 60;
-
 #[derive(Debug, Default)]
 pub(super) struct Log {
     pub(super) bytes: u64,
@@ -102,7 +99,7 @@ fn abdication(world: &World, node: NodeId) -> Option<Abdication> {
     let reasons = [
         (machine.is_stalled, Abdication::StalledDisk),
         (machine.is_full(), Abdication::FullDisk),
-        (world.now >= machine.confirmed_at + UNCONFIRMED_AFTER_S, Abdication::Unconfirmed),
+        (!world.is_confirmed(node), Abdication::Unconfirmed),
         (world.is_in_maintenance(node), Abdication::Maintenance),
         (world.is_leaving(node), Abdication::Removal),
     ];

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use highwater_wire::v1::MoveReason;
 
 use super::STEP_S;
-use super::logs::UNCONFIRMED_AFTER_S;
 use super::machines::Defect;
 use super::world::{PROBATION_S_MAX, World, nodes_of};
 use crate::cluster::metadata::Metadata;
@@ -465,10 +464,7 @@ pub(super) fn can_leave_one_rack(world: &World, partition: &PartitionView) -> bo
 /// C3: finds a leader that cannot serve its partition, while a follower could.
 fn unable_leader(world: &World, partition: &PartitionView) -> Option<Concern> {
     let log = &world.logs[&partition.group];
-    let can_follow = |node: NodeId| {
-        world.machines[node].can_store()
-            && world.now < world.machines[node].confirmed_at + UNCONFIRMED_AFTER_S
-    };
+    let can_follow = |node: NodeId| world.machines[node].can_store() && world.is_confirmed(node);
     let can_serve = |node| {
         let is_resting = world.is_in_maintenance(node) || world.is_leaving(node);
         can_follow(node) && !is_resting && world.has_listener(node)

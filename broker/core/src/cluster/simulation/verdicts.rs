@@ -6,7 +6,6 @@ use std::time::Duration;
 use highwater_wire::internal::{GroupMember, GroupMembers};
 use highwater_wire::v1;
 
-use super::logs::UNCONFIRMED_AFTER_S;
 use super::machines::Defect;
 use super::world::{World, nodes_of};
 use crate::cluster::health::own::{cannot_create_replicas, full_disk, stalled_disk};
@@ -72,14 +71,10 @@ fn is_served(world: &World, partition: &PartitionView) -> bool {
             world.machines.are_connected(leader, *it) && world.machines[*it].can_store()
         };
         stores(&leader)
-            && is_confirmed(world, leader)
+            && world.is_confirmed(leader)
             && world.has_listener(leader)
             && nodes_of(&partition.replicas).filter(stores).count() > partition.replicas.len() / 2
     })
-}
-
-fn is_confirmed(world: &World, node: NodeId) -> bool {
-    world.now < world.machines[node].confirmed_at + UNCONFIRMED_AFTER_S
 }
 
 /// Stands in for `cluster health`, which asks the metadata leader or else any running node.
@@ -132,7 +127,7 @@ fn node_reports(world: &World, own: NodeId) -> NodeReports {
             machine.is_full().then(|| full_disk(node)),
             machine.is_stalled.then(|| stalled_disk(node)),
             machine.has(Defect::FailsWrites).then(|| cannot_create_replicas(node, "I/O error")),
-            (!is_confirmed(world, node)).then(|| Kind::NodeNotReady.of_node(node, "unconfirmed")),
+            (!world.is_confirmed(node)).then(|| Kind::NodeNotReady.of_node(node, "unconfirmed")),
         ];
         findings.into_iter().flatten().map(move |it| (node, it.message))
     });

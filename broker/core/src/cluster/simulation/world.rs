@@ -32,6 +32,8 @@ pub(super) const INTERNAL_REPLICAS: u32 = 3;
 pub(super) const LEVEL: u32 = REPLACED_LEVEL;
 /// The probation of a node after any number of crashes, and a step for its status to arrive.
 pub(super) const PROBATION_S_MAX: u64 = 85;
+/// A node rejects clients once it has been without the metadata leader for this long.
+const UNCONFIRMED_AFTER_S: u64 = 60;
 /// The lines of the trace that the report of a failure ends with.
 const TRACE_LINES_SHOWN: usize = 60;
 
@@ -311,6 +313,11 @@ impl World {
             && machine.defect.is_none()
             && self.has_listener(node)
             && machine.uptime(self.now) >= PROBATION_S_MAX
+    }
+
+    /// Whether a node has had contact with the metadata leader recently enough to serve clients.
+    pub(super) fn is_confirmed(&self, node: NodeId) -> bool {
+        self.now < self.machines[node].confirmed_at + UNCONFIRMED_AFTER_S
     }
 
     /// Whether Kafka clients find a listener on a node.

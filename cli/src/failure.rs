@@ -288,7 +288,16 @@ impl From<TransactionError> for Failure {
 
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
-        let hint = "check --server (or HIGHWATER_SERVERS, or the profile) and that a broker is running there; a broker with TLS requires https://";
+        let hint = match &error {
+            ConnectError::Unreachable { attempts, .. }
+                if attempts.iter().any(|(_, why)| why.reason() == reason::NOT_READY) =>
+            {
+                "a broker is running, but is not ready: try again, or list more nodes in --server"
+            }
+            _ => {
+                "check --server (or HIGHWATER_SERVERS, or the profile) and that a broker is running there; a broker with TLS requires https://"
+            }
+        };
         Self::from_reason(error.reason(), error.to_string()).hint_if(reason::CONNECTION, hint)
     }
 }

@@ -168,6 +168,11 @@ impl Finding {
     }
 }
 
+/// Returns a number, followed by a noun whose plural ends in `s`.
+pub(crate) fn count(number: usize, noun: &str) -> String {
+    Count::new(number as u64, false).of(noun)
+}
+
 /// Formats node IDs as a comma-separated list.
 pub(crate) fn format_list(nodes: &[NodeId]) -> String {
     let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();

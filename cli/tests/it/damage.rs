@@ -54,13 +54,17 @@ impl Nodes {
         self.runtime.block_on(until(text, || async { stdout(&self.run(line)).contains(text) }));
     }
 
-    /// Waits until the cluster misses only this node, and so places no replica there.
+    /// Waits until each running node misses only this one, and so places no replica there.
     fn until_dead(&self, node: u64) {
-        self.runtime.block_on(until("the node is missed", || async {
-            let members =
-                serde_json::from_slice::<Vec<Value>>(&self.run("cluster members -o json").stdout);
-            members.is_ok_and(|all| all.iter().any(|it| it["id"] == node && it["alive"] == false))
-        }));
+        let servers = self.cluster.servers();
+        for (_, server) in (1..).zip(servers.split(',')).filter(|(id, _)| *id != node) {
+            let arguments = ["--server", server, "cluster", "members", "-o", "json"];
+            self.runtime.block_on(until("the node is missed", || async {
+                let output = cli(self.dir.path(), &arguments);
+                serde_json::from_slice::<Vec<Value>>(&output.stdout)
+                    .is_ok_and(|all| all.iter().all(|it| it["alive"] == (it["id"] != node)))
+            }));
+        }
     }
 
     fn kill(&self, indexes: &[usize]) {

@@ -461,7 +461,12 @@ impl Node {
         loop {
             let (runs, boot_counter) = (&self.inner.runs, self.inner.runs.report().boot_counter);
             let command = self.node_started_command();
-            match self.propose_command(command.clone()).await {
+            let outcome = tokio::select! {
+                outcome = self.propose_command(command.clone()) => outcome,
+                // The proposal could only time out, because a replaced node receives no metadata.
+                error = self.until_replaced() => Err(error),
+            };
+            match outcome {
                 // The directory was found to be an old copy meanwhile.
                 Ok(_) if !runs.is_current(boot_counter) => {
                     tokio::time::sleep(BOOTSTRAP_INTERVAL).await;

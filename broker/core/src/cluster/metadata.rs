@@ -17,6 +17,7 @@ mod rejected_topics;
 mod requests;
 #[cfg(test)]
 mod simulation;
+mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,6 +59,7 @@ pub(crate) use recovery::RECOVERY_LEVEL;
 pub(crate) use rejected_topics::REJECTED_TOPICS_LEVEL;
 pub(crate) use requests::REQUEST_EXPIRED;
 use requests::Requests;
+pub(crate) use successors::SUCCESSORS_LEVEL;
 
 /// The applied state. Cheap to clone: large collections are shared, and a command copies only what
 /// it changes.
@@ -74,8 +76,10 @@ pub(crate) struct Metadata {
     pub(crate) removed_addresses: BTreeMap<NodeId, String>,
     pub(crate) topics: Topics,
     /// Tombstones, kept until every node has removed the data and `CreateTopic` can no longer be
-    /// retried (see `tombstones`).
-    pub(crate) deleted_topic_ids: SharedMap<String, ()>,
+    /// retried (see `tombstones`). Each has its topic's name, from feature level 9.
+    pub(crate) deleted_topic_ids: SharedMap<String, Option<String>>,
+    /// By name. Lacks the topics that were created below feature level 9.
+    pub(crate) topic_creation_times_ms: SharedMap<String, i64>,
     /// Names that are not created on first use, each with the index of its last rejection.
     pub(crate) rejected_topics: SharedMap<String, u64>,
     pub(crate) next_group_id: GroupId,
@@ -254,6 +258,7 @@ impl Metadata {
             config: create.config.clone(),
         };
         self.topics.insert(topic);
+        self.record_creation_time(&create.name, command.time_ms);
         self.rejected_topics.remove(&create.name);
         self.epoch_floors.topic_created(&create.name);
         self.record_topic_origin(create, command.mirror_id);
@@ -269,8 +274,7 @@ impl Metadata {
     ) -> Result<Vec<PartitionView>, MetadataOutcome> {
         let mut placed = placements.iter().flat_map(|placement| &placement.nodes);
         if let Some(node) = placed.find(|node| !self.nodes.contains_key(node)) {
-            let message = format!("node {node} is not in the cluster");
-            return Err(rejected("INVALID_ARGUMENT", &message));
+            return Err(self.no_such_node(*node));
         }
         let mut partitions = Vec::with_capacity(placements.len());
         for placement in placements {
@@ -374,7 +378,7 @@ impl Metadata {
             self.mirrors.by_topic.remove(&delete.name);
             self.topics.remove(&delete.name);
             self.delete_share_queues(&delete.id);
-            self.deleted_topic_ids.insert(delete.id.clone(), ());
+            self.add_tombstone(delete);
         } else if !self.deleted_topic_ids.contains_key(&delete.id) {
             return unknown_topic(&delete.name);
         }
@@ -414,7 +418,7 @@ impl Metadata {
             );
         }
         if let Some(node) = nodes.iter().find(|node| !self.nodes.contains_key(node)) {
-            return rejected("INVALID_ARGUMENT", &format!("node {node} is not in the cluster"));
+            return self.no_such_node(*node);
         }
         let mut next_replica_id = self.next_replica_id;
         let Some(mut partition) = self.topics.partition(reassign.group_id).cloned() else {
@@ -532,6 +536,8 @@ impl Metadata {
             nodes: self.nodes.values().cloned().collect(),
             topics: self.topics.values().map(topic).collect(),
             deleted_topic_ids: self.deleted_topic_ids.keys().cloned().collect(),
+            deleted_topic_names: self.deleted_topic_names(),
+            topic_creation_times_ms: self.topic_creation_times_ms.iter().cloned().collect(),
             next_group_id: self.next_group_id,
             next_replica_id: self.next_replica_id,
             next_producer_id: self.next_producer_id,
@@ -566,6 +572,10 @@ impl Metadata {
             let partitions = topic.partitions.iter().map(partition_view).collect();
             TopicView { name: topic.name, id: topic.id, partitions, config: topic.config }
         };
+        let tombstone = |id: String| {
+            let name = image.deleted_topic_names.get(&id).cloned();
+            (id, name)
+        };
         let access = image.access.map(Access::from_image).unwrap_or_default();
         Self {
             cluster_id: image.cluster_id,
@@ -575,7 +585,8 @@ impl Metadata {
             removed_nodes: image.removed_node_ids.into_iter().collect(),
             removed_addresses: image.removed_node_addresses,
             topics: image.topics.into_iter().map(topic).collect(),
-            deleted_topic_ids: image.deleted_topic_ids.into_iter().map(|id| (id, ())).collect(),
+            deleted_topic_ids: image.deleted_topic_ids.into_iter().map(tombstone).collect(),
+            topic_creation_times_ms: image.topic_creation_times_ms.into_iter().collect(),
             rejected_topics: image.rejected_topics.into_iter().collect(),
             next_group_id: image.next_group_id,
             next_replica_id: image.next_replica_id,

@@ -21,10 +21,20 @@ use parking_lot::Mutex;
 use super::NodeId;
 use crate::env::Clock;
 
+/// The process counts as paused if it has not called [`Peers::listening_since`] for this long.
+const PAUSE_MIN: Duration = Duration::from_secs(4);
+
+/// The time for which a process has run without a pause.
+struct Listening {
+    since: Duration,
+    until: Duration,
+}
+
 /// The state of the other nodes, as observed by this process.
 pub(super) struct Peers {
     clock: Arc<dyn Clock>,
     started_at: Duration,
+    listening: Mutex<Listening>,
     /// Monotonic time of each peer's last message.
     last_seen: Mutex<LiteMap<NodeId, Duration>>,
     /// The feature level in each peer's last handshake.
@@ -35,8 +45,10 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
+        let now = clock.monotonic();
         Self {
-            started_at: clock.monotonic(),
+            started_at: now,
+            listening: Mutex::new(Listening { since: now, until: now }),
             clock,
             last_seen: Mutex::default(),
             levels: Mutex::default(),
@@ -56,7 +68,17 @@ impl Peers {
         Some(self.clock.monotonic().saturating_sub(last_seen))
     }
 
-    /// Returns the time for which this process has been listening to its peers.
+    /// Returns when this process started, or last resumed from a pause. The status loop calls this
+    /// several times a second.
+    pub(super) fn listening_since(&self) -> Duration {
+        let mut listening = self.listening.lock();
+        let now = self.clock.monotonic();
+        if now.saturating_sub(std::mem::replace(&mut listening.until, now)) >= PAUSE_MIN {
+            listening.since = now;
+        }
+        listening.since
+    }
+
     pub(super) fn uptime(&self) -> Duration {
         self.clock.monotonic().saturating_sub(self.started_at)
     }
@@ -93,7 +115,18 @@ impl Peers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::SystemClock;
+    use crate::env::{ManualClock, SystemClock};
+
+    #[test]
+    fn pause_restarts_the_time_of_listening() {
+        let clock = Arc::new(ManualClock::default());
+        let peers = Peers::new(clock.clone());
+        let since_at = |seconds| {
+            *clock.0.lock() = Duration::from_secs(seconds);
+            peers.listening_since().as_secs()
+        };
+        assert_eq!([3, 6, 60, 61].map(since_at), [0, 0, 60, 60]);
+    }
 
     #[test]
     fn unseen_peer_is_not_alive_and_has_level_zero() {

@@ -29,7 +29,7 @@ impl Layout {
     pub(crate) fn balance(&mut self, purpose: Purpose) {
         self.purpose = purpose;
         self.separate_racks(purpose);
-        self.even_out(purpose);
+        self.even_out();
         self.balance_leaders();
     }
 }

@@ -51,7 +51,7 @@ impl LastPass {
     /// Whether data of deleted topics may still be on disk.
     fn has_deletions(&self, metadata: &Metadata) -> bool {
         let Some(before) = &self.metadata else { return true };
-        let ids = metadata.deleted_topic_ids.difference(&before.deleted_topic_ids, |(), ()| true);
+        let ids = metadata.deleted_topic_ids.difference(&before.deleted_topic_ids, |_, _| true);
         self.has_pending_deletions || !ids.is_empty()
     }
 }
@@ -107,7 +107,8 @@ impl Node {
         last.has_pending_deletions = false;
         let mut to_delete = self.removed_local_replicas(&metadata, &topics, last);
         if has_deletions {
-            to_delete.extend(self.local_groups_of_deleted_topics(&metadata, last));
+            let groups = self.local_groups_of_deleted_topics(&metadata, last);
+            last.has_pending_deletions |= !self.spare_late_events(groups, &mut to_delete).await;
             last.has_pending_deletions |= !self.delete_copies_of_deleted_topics().await;
         }
         for group in to_delete {
@@ -372,22 +373,6 @@ impl Node {
         Ok(())
     }
 
-    /// Deletes what was set aside of deleted topics. Returns false if that must be retried.
-    async fn delete_copies_of_deleted_topics(&self) -> bool {
-        // Earlier metadata may have a tombstone that a recovery has withdrawn.
-        if !self.is_caught_up() {
-            return true;
-        }
-        let (engine, metadata) = (self.engine().clone(), self.metadata());
-        let delete = move || {
-            engine.delete_set_aside_topics(|id| metadata.deleted_topic_ids.contains_key(id))
-        };
-        let deleted = self.run_blocking(delete).await;
-        deleted
-            .inspect_err(|error| tracing::warn!(%error, "cannot remove data; will retry"))
-            .is_ok()
-    }
-
     /// Returns the groups that have local data and whose topics were deleted.
     fn local_groups_of_deleted_topics(
         &self,
@@ -506,7 +491,7 @@ mod tests {
     #[test]
     fn the_disk_is_searched_for_deleted_topics_at_first_and_after_each_deletion() {
         let deleted = |ids: &[&str]| {
-            let deleted_topic_ids = ids.iter().map(|id| (id.to_string(), ())).collect();
+            let deleted_topic_ids = ids.iter().map(|id| (id.to_string(), None)).collect();
             Metadata { deleted_topic_ids, ..Metadata::default() }
         };
         assert!(LastPass::default().has_deletions(&deleted(&[])));
@@ -521,7 +506,7 @@ mod tests {
 
     #[test]
     fn only_recorded_deletions_and_removals_delete_data() {
-        let deleted_topic_ids = [("gone".to_owned(), ())].into_iter().collect();
+        let deleted_topic_ids = [("gone".to_owned(), None)].into_iter().collect();
         let metadata = Metadata { deleted_topic_ids, ..Metadata::default() };
         let may_delete =
             |partition, topic, replica| may_delete(&metadata, partition, topic, replica);

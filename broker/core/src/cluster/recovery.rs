@@ -35,6 +35,7 @@ use self::uploads::{Uploads, describe_plan};
 use super::metadata::Metadata;
 use super::node::Node;
 use super::out_of_service::OutOfService;
+use super::placement::arriving;
 use super::placement::desired_replicas;
 use super::proposals::commands::command;
 use super::settings::partition_settings::partition_settings;
@@ -477,6 +478,10 @@ impl Situation {
                 let (first, last) = (offsets.start, offsets.end - 1);
                 plan.warnings
                     .push(format!("has not verified the objects of offsets {first} to {last}"));
+            }
+            let arriving = lost.partition.iter().flat_map(arriving);
+            for dead in arriving.filter(|it| !node.is_alive(*it)) {
+                plan.warnings.push(format!("ends the move to node {dead}, which is down"));
             }
             let is_empty = copy.last_index == 0 || (history.salvage.is_some() && end_offset == 0);
             if is_empty && lost.partition.is_some() {

@@ -1,5 +1,5 @@
 //! Lists and reads the copies that no longer serve: those that were set aside, and those that
-//! conflict with their group. It modifies none of them.
+//! conflict with their group. It modifies none of their logs.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -14,7 +14,7 @@ use highwater_wire::internal::ReplicaState;
 use super::engine::Engine;
 use super::envelope::EntryKind;
 use super::files::checkpoint::ReplicaFiles;
-use super::files::directories::unless_corrupt;
+use super::files::directories::{intact_state, unless_corrupt};
 use super::state::marker::Outcome;
 use super::state::marker_entry::MarkerEntry;
 
@@ -87,19 +87,73 @@ impl Engine {
         let dir: &Path = &self.inner.config.dir.join(&copy.directory);
         let mut page =
             PageReader { from: from.max(copy.state.log_start_offset), ..PageReader::default() };
+        self.walk_copy(dir, page.from, |piece, is_compacted| page.visit(piece, is_compacted))?;
+        Ok(page.finish())
+    }
+
+    /// Hides all events of a deleted topic's copy, apart from those that were appended after the
+    /// creation of its successor. Returns false if there are none. The copy must not be in service.
+    /// Blocks.
+    pub(crate) fn keep_events_for(
+        &self,
+        dir: &Path,
+        successor_name: &str,
+        created_ms: i64,
+    ) -> Result<bool, StorageError> {
+        let Some(mut state) = intact_state(self.disk(), dir)? else { return Ok(false) };
+        if !state.successor_name.is_empty() {
+            return Ok(true);
+        }
+        let first_late_offset = |from| {
+            let mut found = None;
+            let walked = self.walk_copy(dir, from, |piece, _| match piece {
+                Piece::Entry(entry)
+                    if entry.end_offset() > entry.base_offset
+                        && entry.meta.append_time_ms >= created_ms =>
+                {
+                    found = Some(entry.base_offset);
+                    ControlFlow::Break(())
+                }
+                _ => ControlFlow::Continue(()),
+            });
+            unless_corrupt(walked.map(|()| found))
+        };
+        // Append times never decrease, so the segment of the last event tells whether there is any.
+        let end_offset = Log::peek_end(&**self.disk(), dir).map_or(0, |end| end.next_offset);
+        if first_late_offset(end_offset.saturating_sub(1))?.is_none() {
+            return Ok(false);
+        }
+        state.log_start_offset = state.log_start_offset.max(first_late_offset(0)?.unwrap_or(0));
+        successor_name.clone_into(&mut state.successor_name);
+        ReplicaFiles::new(Arc::clone(self.disk()), dir).store_state(&state)?;
+        Ok(true)
+    }
+
+    /// Visits a copy's entries from the file that holds offset `from`. The second argument of `visit`
+    /// says whether they are compacted.
+    fn walk_copy(
+        &self,
+        dir: &Path,
+        from: u64,
+        mut visit: impl FnMut(Piece, bool) -> ControlFlow<()>,
+    ) -> Result<(), StorageError> {
         let named = ReplicaFiles::new(Arc::clone(self.disk()), dir).named_logs()?;
         let mut log = DamagedLog::open(Arc::clone(self.disk()), dir, &named)?;
-        let Some(start) = log.start() else { return Ok(page.finish()) };
-        if page.from < start.next_offset {
+        let Some(start) = log.start() else { return Ok(()) };
+        let mut flow = ControlFlow::Continue(());
+        if from < start.next_offset {
             let mut compacted = DamagedCompacted::open(Arc::clone(self.disk()), dir, Some(start))?;
-            compacted.skip_to(page.from);
-            compacted.walk(start, &mut |piece| Ok(page.visit(piece, true)))?;
+            compacted.skip_to(from);
+            compacted.walk(start, &mut |piece| {
+                flow = visit(piece, true);
+                Ok(flow)
+            })?;
         }
-        log.skip_to(page.from);
-        if let Some(start) = log.start().filter(|_| !page.is_done()) {
-            log.walk(start, &mut |piece| Ok(page.visit(piece, false)))?;
+        log.skip_to(from);
+        match log.start().filter(|_| flow.is_continue()) {
+            Some(start) => log.walk(start, &mut |piece| Ok(visit(piece, false))),
+            None => Ok(()),
         }
-        Ok(page.finish())
     }
 }
 

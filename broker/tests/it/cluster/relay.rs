@@ -1,4 +1,4 @@
-//! Two nodes whose link is broken connect through a third.
+//! Broken links: two nodes connect through a third, and a node without any link loses no event.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -25,12 +25,12 @@ use crate::harness::*;
 const RELAYED: &str = "the direct link to a peer is broken";
 const RESTORED: &str = "the direct link to a peer works again";
 
-/// Nodes behind proxies, each of which can drop the traffic of one other node. They are processes,
+/// Nodes behind proxies, each of which can drop the traffic of other nodes. They are processes,
 /// because only its owner tells a direct connection from that of a tunnel.
 struct Network {
     nodes: Vec<Process>,
-    /// For each node, the process whose connections its proxy drops.
-    blocked: Vec<watch::Sender<Option<u32>>>,
+    /// For each node, the processes whose connections its proxy drops.
+    blocked: Vec<watch::Sender<Vec<u32>>>,
     _proxies: JoinSet<()>,
     _dir: TempDir,
 }
@@ -41,7 +41,7 @@ impl Network {
         let (mut seeds, mut internal, mut blocked) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..count {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let (upstream, pid) = (free_address(), watch::Sender::new(None));
+            let (upstream, pid) = (free_address(), watch::Sender::new(Vec::new()));
             seeds.push(listener.local_addr().unwrap().to_string());
             proxies.spawn(proxy(listener, upstream.clone(), pid.subscribe()));
             internal.push(upstream);
@@ -94,12 +94,12 @@ impl Network {
 
     /// Drops the bytes of the connections that `from` has opened, or will open, to `to`.
     fn block(&self, from: u64, to: u64) {
-        self.blocked[index_of(to)].send_replace(Some(self.nodes[index_of(from)].pid()));
+        self.blocked[index_of(to)].send_modify(|pids| pids.push(self.nodes[index_of(from)].pid()));
     }
 
     fn unblock_all(&self) {
-        for pid in &self.blocked {
-            pid.send_replace(None);
+        for pids in &self.blocked {
+            pids.send_replace(Vec::new());
         }
     }
 
@@ -158,7 +158,7 @@ impl Network {
     }
 }
 
-async fn proxy(listener: TcpListener, upstream: String, blocked: watch::Receiver<Option<u32>>) {
+async fn proxy(listener: TcpListener, upstream: String, blocked: watch::Receiver<Vec<u32>>) {
     let mut connections = JoinSet::new();
     while let Ok((mut from, caller)) = listener.accept().await {
         while connections.try_join_next().is_some() {}
@@ -167,14 +167,14 @@ async fn proxy(listener: TcpListener, upstream: String, blocked: watch::Receiver
         connections.spawn(async move {
             let Ok(mut to) = TcpStream::connect(upstream).await else { return };
             _ = (from.set_nodelay(true), to.set_nodelay(true));
-            let is_blocked = |pid: &Option<u32>| pid.is_some_and(|pid| owns(pid, caller, own));
+            let is_blocked = |pids: &Vec<u32>| pids.iter().any(|pid| owns(*pid, caller, own));
             tokio::select! {
                 biased;
                 _ = blocked.wait_for(is_blocked) => {}
                 _ = tokio::io::copy_bidirectional(&mut from, &mut to) => return,
             }
             // Both sockets stay open, so that neither node gets an error.
-            _ = blocked.wait_for(Option::is_none).await;
+            _ = blocked.wait_for(Vec::is_empty).await;
         });
     }
 }
@@ -280,4 +280,44 @@ async fn tunnel_leads_only_from_a_member_to_another_member() {
     soon("the tunnel closing", responses.count()).await;
     let status = open_tunnel(&nodes, &cluster, Some(2), 3).await.unwrap_err();
     assert!(status.message().contains("cannot connect to node 3"), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+async fn cut_off_node_sets_aside_the_events_for_a_topic_that_was_created_again() {
+    let mut network = Network::start(3, None).await;
+    let leader = network.metadata_leader().await;
+    let (cut_off, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let client = highwater_client::Client::connect(&network.node(leader).client_address).await;
+    let admin = client.unwrap().admin();
+    network.create_topic(cut_off, cut_off).await;
+    network.round_trip(cut_off, "deleted").await;
+    for node in [leader, other] {
+        network.block(cut_off, node);
+        network.block(node, cut_off);
+    }
+    until("the node being missed", || async {
+        let nodes = admin.cluster_info().await.unwrap().nodes;
+        nodes.iter().any(|node| node.id == cut_off && !node.alive)
+    })
+    .await;
+    admin.delete_topic("orders").await.unwrap();
+    network.create_topic(leader, leader).await;
+    network.round_trip(cut_off, "late").await;
+    network.unblock_all();
+
+    let copies = || async { admin.set_aside_copies("orders").await.unwrap().copies };
+    until("the copy", || async { !copies().await.is_empty() }).await;
+    // A start makes the node check its copies again.
+    network.node(cut_off).kill();
+    network.node(cut_off).run();
+    network.node(cut_off).ready().await;
+    until("the copy, after a restart", || async { !copies().await.is_empty() }).await;
+    let copy = copies().await.remove(0);
+    assert_eq!((copy.topic.as_deref(), copy.lost_offset), (Some("orders"), Some(1)));
+    let (batches, _) = admin.read_set_aside(&copy, 0).await.unwrap();
+    assert_eq!(Vec::from_iter(batches.iter().map(|it| it.first_offset())), [1]);
+
+    admin.delete_topic("orders").await.unwrap();
+    until("its deletion with the new topic", || async { copies().await.is_empty() }).await;
 }

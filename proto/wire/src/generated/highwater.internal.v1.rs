@@ -4432,6 +4432,18 @@ pub struct MetadataImage {
     /// The dead nodes that the cluster no longer depends on, sorted by id. Feature level 9.
     #[prost(message, repeated, tag = "110")]
     pub replaced_nodes: ::prost::alloc::vec::Vec<NodeImage>,
+    /// The names of the topics in `deleted_topic_ids`, by id. Lacks those deleted below feature level 9.
+    #[prost(btree_map = "string, string", tag = "111")]
+    pub deleted_topic_names: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// When each topic was created, by name. Lacks those created below feature level 9.
+    #[prost(btree_map = "string, int64", tag = "112")]
+    pub topic_creation_times_ms: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        i64,
+    >,
 }
 /// A registered service instance.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5651,6 +5663,10 @@ pub struct ReplicaState {
     /// level 9.
     #[prost(message, optional, tag = "25")]
     pub conflict: ::core::option::Option<Conflict>,
+    /// Set if the topic was deleted, and the events from `log_start_offset` on were published after a
+    /// new topic had taken this name. Feature level 9.
+    #[prost(string, tag = "26")]
+    pub successor_name: ::prost::alloc::string::String,
 }
 /// Derived state after every entry up to `index`, as a file `checkpoint-INDEX`; with `members` and
 /// `log_start_offset` also the content of a snapshot. It can be rebuilt from an older one and the

@@ -58,14 +58,15 @@ impl Node {
     }
 
     fn disk_findings(&self) -> Vec<Finding> {
-        let (id, set_aside_bytes) = (self.id(), self.inner.statuses.set_aside.lock().bytes());
+        let (id, set_aside) = (self.id(), self.inner.statuses.set_aside.lock().clone());
         let delete = format!("cluster lost-events --delete --node {id}");
-        let held = format!("set-aside/ holds {} of old replicas", format_size(set_aside_bytes));
+        let size = set_aside.bytes().map_or_else(|| "an unknown amount".to_owned(), format_size);
+        let held = format!("set-aside/ holds {size} of old replicas");
         let advice = format!(
             "'broker-cli cluster lost-events' shows what only they have, and 'broker-cli {delete}' \
              deletes them"
         );
-        Vec::from_iter(match (self.is_disk_full(), set_aside_bytes > 0) {
+        Vec::from_iter(match (self.is_disk_full(), !set_aside.is_empty()) {
             (false, false) => None,
             (false, true) => Some(
                 Kind::SetAsideCopies.of_node(id, held).advise(advice).remedy([Step::Run(&delete)]),

@@ -11,7 +11,8 @@ use crate::cluster::membership::majority::lost_replica_nodes;
 use crate::cluster::placement::replication::FAULT_TOLERANT_REPLICAS;
 use crate::cluster::planner::Unfit;
 use crate::cluster::{NodeId, PartitionView};
-use crate::findings::{Finding, Kind, Step};
+use crate::findings::{self, Finding, Kind, Step};
+use crate::internal_topics::is_internal;
 
 /// The most topics that the notice about fragile ones names.
 const FRAGILE_NAMED_MAX: usize = 100;
@@ -72,7 +73,8 @@ impl Survey {
                 _ => ("Kafka clients cannot use them", "give it the other nodes' Kafka listeners"),
             };
             let cause = format!(
-                "node {node} leads {count} partitions, but {}, so {effect}",
+                "node {node} leads {}, but {}, so {effect}",
+                findings::count(count, "partition"),
                 why.describe()
             );
             let finding = Kind::LeaderUnfit.of_node(node, cause).advise(advice);
@@ -167,7 +169,7 @@ impl Survey {
             let cause = format!(
                 "{topic} had {desired} replicas before its recovery, and too few nodes are left"
             );
-            let alter = format!("topic alter {topic} --replication-factor {nodes}");
+            let alter = alter_command(&topic, nodes);
             let finding = Kind::ReplicasMissing
                 .of_topic(&topic, cause)
                 .advise(format!("add nodes, or run 'broker-cli {alter}'"))
@@ -199,11 +201,18 @@ impl Survey {
             }
             let why = if *replicas == 1 { "one replica" } else { "two replicas, and need both" };
             let first = if nodes < FAULT_TOLERANT_REPLICAS { "add a node, then " } else { "" };
-            health.push(Kind::TopicsFragile.of_cluster(format!(
+            let finding = Kind::TopicsFragile.of_cluster(format!(
                 "these topics cannot lose a node, because they have {why}: {}; {first}run \
                  'broker-cli topic alter TOPIC --replication-factor {FAULT_TOLERANT_REPLICAS}'",
                 names.join(", ")
-            )));
+            ));
+            // Internal topics grow by themselves.
+            let named = topics.iter().take(FRAGILE_NAMED_MAX);
+            let alterable = named.filter(|it| !is_internal(it) && name(it) == ***it);
+            let alters =
+                Vec::from_iter(alterable.map(|it| alter_command(it, FAULT_TOLERANT_REPLICAS)));
+            let additions = (nodes..FAULT_TOLERANT_REPLICAS).map(|_| Step::AddNode(0));
+            health.push(finding.remedy(additions.chain(alters.iter().map(|it| Step::Run(it)))));
         }
     }
 
@@ -216,6 +225,13 @@ impl Survey {
                 self.fragile_topics.entry(fewest).or_default().push(topic.name.clone());
             }
         }
+    }
+}
+
+fn alter_command(topic: &str, replicas: usize) -> String {
+    match topic.starts_with('-') {
+        true => format!("topic alter --replication-factor {replicas} -- {topic}"),
+        false => format!("topic alter {topic} --replication-factor {replicas}"),
     }
 }
 

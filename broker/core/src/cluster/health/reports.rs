@@ -118,15 +118,18 @@ impl NodeReports {
 #[doc(hidden)]
 pub struct Silence {
     pub duration: Duration,
-    /// Whether none has arrived since this node started.
+    /// Whether none has arrived since this node started, or resumed from a pause.
     pub(crate) is_since_start: bool,
 }
 
 impl Node {
     #[doc(hidden)]
     pub fn silence_of(&self, node: NodeId) -> Silence {
-        let (peers, silence) = (&self.inner.peers, self.inner.peers.silence(node));
-        Silence { duration: silence.unwrap_or(peers.uptime()), is_since_start: silence.is_none() }
+        let peers = &self.inner.peers;
+        let listened = self.inner.deps.clock.monotonic().saturating_sub(peers.listening_since());
+        // A peer may have been running at any time during a pause of this process.
+        let silence = peers.silence(node).filter(|it| *it <= listened);
+        Silence { duration: silence.unwrap_or(listened), is_since_start: silence.is_none() }
     }
 
     #[doc(hidden)]

@@ -22,6 +22,8 @@ use crate::error::BrokerError;
 /// Interval between checks that the metadata leader is still in contact with this node.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+const REPLACED_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
 /// How long a member waits for the metadata group to decide on a join request. It is shorter than
 /// the call's timeout, so that the joining node receives the reason for the delay.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(4);
@@ -144,17 +146,35 @@ impl Node {
         })
     }
 
+    /// Explains why a node is not a member, if it was replaced.
+    #[doc(hidden)]
+    pub fn replaced_message(&self, node: NodeId) -> Option<String> {
+        let metadata = self.metadata();
+        metadata.replaced_nodes.contains_key(&node).then(|| metadata.non_member_message(node))
+    }
+
+    /// Waits until this node knows that it was replaced.
+    pub(crate) async fn until_replaced(&self) -> BrokerError {
+        loop {
+            tokio::time::sleep(REPLACED_POLL_INTERVAL).await;
+            if self.was_replaced() {
+                return BrokerError::NotReady { why: "the node was replaced".into() };
+            }
+        }
+    }
+
     /// Runs until the metadata leader rejects this node as a member, then fails the node.
     /// Membership is checked only while there is no contact with the leader.
     pub(crate) async fn watch_membership(&self) {
-        let (clock, mut may_have_returned) = (&self.inner.deps.clock, false);
+        let (peers, mut may_have_returned) = (&self.inner.peers, false);
+        let mut listening_since = peers.listening_since();
         loop {
-            let overdue_at = clock.monotonic() + 2 * CHECK_INTERVAL;
             let _ =
                 tokio::time::timeout(CHECK_INTERVAL, self.inner.membership.unregistered.notified())
                     .await;
             // After a pause of the process, buffered messages make the leader seem to be in contact.
-            let was_paused = clock.monotonic() >= overdue_at;
+            let before = std::mem::replace(&mut listening_since, peers.listening_since());
+            let was_paused = before != listening_since;
             if !self.is_caught_up() {
                 // The local metadata replica was replaced, or the directory has gone back.
                 self.register().await;

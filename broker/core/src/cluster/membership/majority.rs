@@ -409,6 +409,7 @@ pub(crate) fn quorum_shortfall(
     };
     Some(match nodes.as_slice() {
         [] => format!("no other replicas are in sync, and {needed}"),
+        [node] => format!("1 other replica (on node {node}) is in sync, and {needed}"),
         nodes => format!(
             "{} other replicas (on node {}) are in sync, and {needed}",
             nodes.len(),
@@ -442,7 +443,7 @@ mod tests {
             group(&[(1, true, false, true), (2, true, false, true), (3, true, false, true)]);
         assert_eq!(without(&in_sync, &[1]), None);
         let why = without(&in_sync, &[1, 2]).unwrap();
-        assert_eq!(why, "1 other replicas (on node 3) are in sync, and 2 are needed");
+        assert_eq!(why, "1 other replica (on node 3) is in sync, and 2 are needed");
         let behind =
             group(&[(1, true, false, false), (2, true, false, true), (3, true, false, true)]);
         assert_eq!(without(&behind, &[]), None);

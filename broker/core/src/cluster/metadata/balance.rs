@@ -10,7 +10,6 @@ use highwater_wire::internal::{
 use highwater_wire::v1::MoveReason;
 
 use super::Metadata;
-use super::nodes::no_such_node;
 use crate::cluster::{GroupId, NodeId};
 use crate::shared_map::SharedMap;
 
@@ -153,7 +152,7 @@ impl Metadata {
         now_ms: i64,
     ) -> MetadataOutcome {
         if !self.nodes.contains_key(&change.node_id) {
-            return no_such_node(change.node_id);
+            return self.no_such_node(change.node_id);
         }
         let ends = &mut self.balance.maintenance_until_ms;
         match change.duration_ms {

@@ -33,6 +33,18 @@ pub(crate) struct MetadataTarget {
 }
 
 impl Metadata {
+    /// Says that a node is not a member.
+    pub(crate) fn non_member_message(&self, id: NodeId) -> String {
+        match self.replaced_nodes.contains_key(&id) {
+            true => format!("node {id} stayed down and was replaced; it rejoins if you start it"),
+            false => format!("node {id} is not in the cluster"),
+        }
+    }
+
+    pub(super) fn no_such_node(&self, id: NodeId) -> MetadataOutcome {
+        rejected("INVALID_ARGUMENT", &self.non_member_message(id))
+    }
+
     /// Returns the metadata group's target configuration. The nodes that do not vote are learners,
     /// a draining node only while it holds partition replicas.
     pub(crate) fn metadata_target(&self) -> MetadataTarget {
@@ -135,7 +147,7 @@ impl Metadata {
             self.reinstate(started.node_id);
         }
         let Some(node) = self.nodes.get_mut(&started.node_id) else {
-            return no_such_node(started.node_id);
+            return self.no_such_node(started.node_id);
         };
         if node.incarnation != started.incarnation {
             return other_directory(node.id);
@@ -284,7 +296,7 @@ impl Metadata {
         }
         let new = self.next_replica_id;
         let Some(node) = self.nodes.get_mut(&lost.node_id) else {
-            return no_such_node(lost.node_id);
+            return self.no_such_node(lost.node_id);
         };
         if node.incarnation != lost.incarnation {
             return other_directory(node.id);
@@ -357,7 +369,7 @@ impl Metadata {
                 node.awaits_directory = false;
                 MetadataOutcome::default()
             }
-            None => no_such_node(id),
+            None => self.no_such_node(id),
         }
     }
 
@@ -367,7 +379,7 @@ impl Metadata {
     ) -> MetadataOutcome {
         let id = change.node_id;
         if id != ReplicationRates::DEFAULTS && !self.nodes.contains_key(&id) {
-            return no_such_node(id);
+            return self.no_such_node(id);
         }
         self.replication_rates.apply(change);
         MetadataOutcome::default()
@@ -398,7 +410,7 @@ impl Metadata {
                 MetadataOutcome::default()
             }
             Some(_) => rejected("INVALID_ARGUMENT", &format!("node {id} is not draining")),
-            None => no_such_node(id),
+            None => self.no_such_node(id),
         }
     }
 }
@@ -429,10 +441,6 @@ pub fn was_removed(id: NodeId) -> MetadataOutcome {
 
 fn other_directory(id: NodeId) -> MetadataOutcome {
     rejected("FOREIGN_NODE", &format!("node {id} is registered with another data directory"))
-}
-
-pub(super) fn no_such_node(id: NodeId) -> MetadataOutcome {
-    rejected("INVALID_ARGUMENT", &format!("node {id} is not in the cluster"))
 }
 
 #[cfg(test)]

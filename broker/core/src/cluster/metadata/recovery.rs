@@ -113,7 +113,7 @@ mod tests {
         for (feature_level, left) in [(DIGESTS_LEVEL - 1, 1), (DIGESTS_LEVEL, 0)] {
             let mut machine = machine();
             machine.state.feature_level = feature_level;
-            machine.state.deleted_topic_ids.insert("deleted".into(), ());
+            machine.state.deleted_topic_ids.insert("deleted".into(), None);
             recover(&mut machine, 10, NOW_MS);
             assert_eq!(machine.state.deleted_topic_ids.keys().count(), left);
         }

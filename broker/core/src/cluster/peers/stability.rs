@@ -129,6 +129,9 @@ impl Stability {
             }
             Some(_) => {}
             None => {
+                // It may restart so fast that it is never seen to be down.
+                let unproven_for = now.saturating_sub(record.proven_at);
+                node.crashing_for = node.is_crashing().then_some(unproven_for);
                 let boot_time = BOOT_TIME.min(policy.replace_after);
                 node.has_just_returned = record.overdue_at.is_some_and(|at| now < at + boot_time);
             }

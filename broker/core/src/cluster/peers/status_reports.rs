@@ -197,6 +197,7 @@ impl Node {
         let mut reported = NodeStatus::default();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
+            self.inner.peers.listening_since();
             for ((sync, checks), now) in syncs.iter_mut().zip(self.engine().running_syncs()) {
                 *checks = if now.is_some() && now == *sync { *checks + 1 } else { 0 };
                 *sync = now;

@@ -72,9 +72,10 @@ impl ClusterState {
         counts.replicas + counts.target_replicas > 0
     }
 
-    /// Whether a node has been down for so long that its replicas should be elsewhere.
+    /// Whether a node has been down or crashing for so long that its replicas should be elsewhere.
     fn is_overdue(&self, node: &NodeFacts) -> bool {
-        !node.is_in_maintenance && node.down_for.is_some_and(|it| it >= self.policy.replace_after)
+        let outage = node.down_for.or(node.crashing_for);
+        !node.is_in_maintenance && outage.is_some_and(|it| it >= self.policy.replace_after)
     }
 
     /// Returns the overdue nodes that still have replicas, apart from those that are being removed.
@@ -84,7 +85,8 @@ impl ClusterState {
 
     /// Whether a node is dead, and all its replicas are elsewhere.
     pub(crate) fn is_rebuilt(&self, node: NodeId) -> bool {
-        self.node(node).is_some_and(|node| self.is_overdue(node) && !self.has_replicas(node))
+        self.node(node)
+            .is_some_and(|node| !node.is_up() && self.is_overdue(node) && !self.has_replicas(node))
     }
 
     /// Whether a dead node should stop being a member, once it has no vote.
@@ -100,6 +102,7 @@ impl ClusterState {
     }
 
     fn wide_outage_with(&self, is_up: fn(&NodeFacts) -> bool) -> Option<WideOutage> {
+        let is_up = |node: &NodeFacts| is_up(node) && !self.is_overdue(node);
         // A dead node without replicas needs no rebuilding, so it must not prevent any.
         let (live, dead): (Vec<_>, Vec<_>) =
             self.active().filter(|it| is_up(it) || self.has_replicas(it)).partition(|it| is_up(it));

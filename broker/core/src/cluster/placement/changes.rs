@@ -44,6 +44,7 @@ impl ClusterState {
         let held = self.metadata.topics.partitions().filter(|it| it.assigned_to(node).is_some());
         let state = match held.count() {
             0 => "it holds no more partitions and is leaving the metadata group".to_owned(),
+            1 => "1 replica still has to move".to_owned(),
             left => format!("{left} replicas still have to move"),
         };
         Kind::NodeLeaving.of_node(node, format!("node {node} is being removed: {state}"))

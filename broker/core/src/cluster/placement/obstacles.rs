@@ -9,15 +9,11 @@ use super::{ClusterState, arriving};
 use crate::cluster::NodeId;
 use crate::cluster::metadata::balance::{BALANCE_LEVEL, DEPARTURE_MS, is_automatic};
 use crate::cluster::planner::{NodeFacts, Purpose, Unfit};
-use crate::findings::{Count, Finding, Kind, Step, format_list};
+use crate::findings::{Finding, Kind, Step, count, format_list};
 use crate::time::rounded;
 
 /// A full disk that mostly holds other programs' files is reported only with less space than this.
 const SHARED_DISK_FREE_BYTES_MIN: u64 = 1 << 30;
-
-fn count(number: usize, noun: &str) -> String {
-    Count::new(number as u64, false).of(noun)
-}
 
 impl ClusterState {
     /// Returns the obstacles to a `plan`. `is_at_rest` means that nothing moves or is planned.
@@ -39,7 +35,7 @@ impl ClusterState {
 
     /// The lines of the dead nodes have the remedies.
     fn outage_obstacle(&self) -> Option<Finding> {
-        self.overdue().next().filter(|_| self.metadata.balance.is_on)?;
+        self.overdue().find(|it| !self.is_up(*it)).filter(|_| self.metadata.balance.is_on)?;
         let what = match self.wide_outage()? {
             WideOutage::Rack(rack) => format!("all of rack '{}' is down", rack.escape_debug()),
             WideOutage::Nodes { down, all } => format!("{down} of {all} nodes are down"),
@@ -50,12 +46,16 @@ impl ClusterState {
         Some(Kind::WideOutage.of_cluster(cause).advise(advice).needs_operator(true))
     }
 
-    /// Explains why `count` replicas cannot leave a node, or cannot be added if there is no `node`.
-    fn repair_obstacle(&self, node: Option<NodeId>, stuck: Stuck, count: usize) -> Finding {
+    /// Explains why `number` replicas cannot leave a node, or cannot be added if there is no `node`.
+    fn repair_obstacle(&self, node: Option<NodeId>, stuck: Stuck, number: usize) -> Finding {
         let is_lost = self.metadata.balance.is_on && self.overdue().any(|it| Some(it) == node);
         let what = match node {
-            Some(node) => format!("{count} replicas of node {node} cannot be rebuilt elsewhere"),
-            None => format!("{count} partitions cannot get the replicas that they lack"),
+            Some(node) => {
+                format!("{} of node {node} cannot be rebuilt elsewhere", count(number, "replica"))
+            }
+            None => {
+                format!("the missing replicas of {} cannot be added", count(number, "partition"))
+            }
         };
         let purpose = if is_lost { Purpose::Replacement } else { Purpose::Request };
         let others = self.active().filter(|it| it.is_up() && Some(it.id) != node);
@@ -83,6 +83,7 @@ impl ClusterState {
         }
         // Otherwise the return of a node, or the end of its probation, may resolve it.
         let is_lasting = (is_lost || self.active().all(NodeFacts::is_up))
+            && !(is_lost && node.is_some_and(|it| self.is_up(it)))
             && stuck != Stuck::Unmeasured
             && unfit.iter().all(|(_, why)| *why != Unfit::Starting);
         if !is_lasting {
@@ -120,7 +121,11 @@ impl ClusterState {
     /// Explains why a running node receives no replicas.
     fn fitness_obstacle(&self, node: &NodeFacts) -> Option<Finding> {
         let (id, has_tiers) = (node.id, self.metadata.tiering.topics().next().is_some());
-        let unfit = node.unfit_for(Purpose::Balance, has_tiers)?;
+        let unfit = match node.is_crashing() {
+            // Also between its runs.
+            true => Unfit::Crashing,
+            false => node.unfit_for(Purpose::Balance, has_tiers)?,
+        };
         let cause = format!("node {id} {}, so balancing gives it no replicas", unfit.describe());
         let notice = |advice| Kind::NodeUnfit.of_node(id, &cause).advise(advice);
         Some(match unfit {

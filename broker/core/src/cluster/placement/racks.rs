@@ -88,9 +88,12 @@ impl ClusterState {
             }
         }
         let partitions = by_advice.into_iter().map(|(advice, (count, topics))| {
-            let cause = format!(
-                "{count} partitions have most of their replicas in one rack, and stop if it fails"
-            );
+            let cause = match count {
+                1 => "1 partition has most of its replicas in one rack, and stops if it fails".into(),
+                _ => format!(
+                    "{count} partitions have most of their replicas in one rack, and stop if it fails"
+                ),
+            };
             Kind::RackMajority.of_cluster(cause).advise(advice).in_topics(topics)
         });
         let voters: Vec<NodeId> = self.metadata.metadata_voters().collect();

@@ -128,7 +128,7 @@ impl Node {
         let metadata = self.metadata();
         for (at, node) in nodes.iter().enumerate() {
             let problem = match metadata.nodes.get(node) {
-                None => "is not in the cluster",
+                None => return Err(metadata.non_member_message(*node)),
                 Some(known) if known.is_draining => "is being removed from the cluster",
                 Some(_) if nodes[..at].contains(node) => "is listed more than once",
                 Some(_) => continue,

@@ -103,7 +103,6 @@ struct Sweep<'a> {
     layout: &'a mut Layout,
     goal: Goal,
     pairs: Pairs,
-    purpose: Purpose,
     means: Means,
     /// The nodes that take part, by rack and then by ascending pressure. Those without a rack come
     /// together.
@@ -118,15 +117,14 @@ fn takes_part(node: &Node) -> bool {
 }
 
 impl Layout {
-    pub(super) fn even_out(&mut self, purpose: Purpose) {
+    pub(super) fn even_out(&mut self) {
         // Large replicas do the most with the fewest moves, and small ones then fill the gaps.
         let mut topics: Vec<usize> = (0..self.topics.len()).collect();
         topics.sort_by_cached_key(|topic| {
             let partitions = &self.partitions[self.topics[*topic].partitions.clone()];
             Reverse(partitions.iter().map(|it| it.bytes).max())
         });
-        let sweep =
-            |layout: &mut Self, goal, pairs| Sweep::new(layout, goal, pairs, purpose).run(&topics);
+        let sweep = |layout: &mut Self, goal, pairs| Sweep::new(layout, goal, pairs).run(&topics);
         sweep(self, Goal::FreeSpace, Pairs::All);
         sweep(self, Goal::TopicSpread, Pairs::All);
         if self.means().disk_spread > DISK_SPREAD_MAX {
@@ -160,7 +158,7 @@ impl Layout {
 }
 
 impl<'a> Sweep<'a> {
-    fn new(layout: &'a mut Layout, goal: Goal, pairs: Pairs, purpose: Purpose) -> Self {
+    fn new(layout: &'a mut Layout, goal: Goal, pairs: Pairs) -> Self {
         let rack = |node: &usize| &layout.nodes[*node].facts.rack;
         let mut nodes: Vec<usize> =
             (0..layout.nodes.len()).filter(|it| takes_part(&layout.nodes[*it])).collect();
@@ -173,7 +171,6 @@ impl<'a> Sweep<'a> {
             layout,
             goal,
             pairs,
-            purpose,
         }
     }
 
@@ -321,7 +318,7 @@ impl<'a> Sweep<'a> {
             (self.keeps_spread(from, *to) || self.exchange_ratio().is_some())
                 && !closed_nodes.contains(to)
                 && !is_closed(to)
-                && self.layout.nodes[*to].accepts(Load::default(), self.purpose)
+                && self.layout.nodes[*to].accepts(Load::default(), self.layout.purpose)
         };
         let has_name = |rack: &[usize]| !self.layout.nodes[rack[0]].facts.rack.is_empty();
         let racks = self.receivers.iter().filter(|rack| !(has_name(rack) && is_closed(&rack[0])));
@@ -343,13 +340,16 @@ impl<'a> Sweep<'a> {
     fn transfer(&mut self, from: usize, to: usize) -> Result<(), Refusal> {
         let is_useful = |bytes| self.is_useful(from, to, bytes);
         let given =
-            self.sample(from, to, self.preferred_size(from, to), self.purpose, is_useful)?;
+            self.sample(from, to, self.preferred_size(from, to), self.layout.purpose, is_useful)?;
         if let Some(ratio) = self.exchange_ratio().filter(|_| !self.keeps_spread(from, to)) {
             let bytes_max =
                 self.layout.partitions[self.holders[from].partitions[given]].bytes / ratio;
-            let purpose =
-                if self.purpose == Purpose::Balance { Purpose::Replacement } else { self.purpose };
-            if self.layout.nodes[from].facts.unfit_for(self.purpose, false).is_some() {
+            let purpose = if self.layout.purpose == Purpose::Balance {
+                Purpose::Replacement
+            } else {
+                self.layout.purpose
+            };
+            if self.layout.nodes[from].facts.unfit_for(self.layout.purpose, false).is_some() {
                 return Err(Refusal::Node);
             }
             let returned =

@@ -38,6 +38,8 @@ pub(crate) struct NodeFacts {
     pub(crate) is_on_probation: bool,
     /// How often it has crashed in a row.
     pub(crate) crashes: u32,
+    /// For how long it has kept crashing, if it is running at the moment.
+    pub(crate) crashing_for: Option<Duration>,
     /// A Kafka listener that it lacks, although clients use it on other nodes.
     pub(crate) missing_listener: Option<String>,
     /// Whether it cannot use the object store, although another node can.

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     fn metadata(applied_index: u64, deleted: &[&str]) -> Metadata {
-        let deleted_topic_ids = deleted.iter().map(|id| (id.to_string(), ())).collect();
+        let deleted_topic_ids = deleted.iter().map(|id| (id.to_string(), None)).collect();
         Metadata { applied_index, deleted_topic_ids, ..Metadata::default() }
     }
 

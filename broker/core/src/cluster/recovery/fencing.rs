@@ -177,7 +177,7 @@ impl Node {
         is_done
     }
 
-    async fn set_aside(&self, raft_group: GroupId) -> Result<(), StorageError> {
+    pub(crate) async fn set_aside(&self, raft_group: GroupId) -> Result<(), StorageError> {
         let to = self.engine().set_aside(raft_group).await?;
         self.inner.leadership.forget(raft_group);
         self.inner.replicas.clear_out_of_service(raft_group);

@@ -96,7 +96,7 @@ impl SetAsideCopies<'_> {
         }
         let unavailable = |why: String| BrokerError::NotReady { why: format!("node {node} {why}") };
         let Some(address) = self.0.other_nodes().remove(&node) else {
-            return Err(invalid("node_id", format!("node {node} is not in the cluster")));
+            return Err(invalid("node_id", self.0.metadata().non_member_message(node)));
         };
         if !self.0.is_alive(node) {
             return Err(unavailable("is not alive".into()));
@@ -143,7 +143,7 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
             let is_wanted = |copy: &&RetiredCopy| {
                 let known = partition_of(&metadata, &copy.state);
                 topic.is_empty()
-                    || topic == copy.state.topic_id
+                    || [&copy.state.topic_id, &copy.state.successor_name].contains(&&topic)
                     || known.is_some_and(|(known, _)| known.name == topic)
             };
             let wanted = copies.iter().filter(is_wanted);
@@ -193,7 +193,10 @@ fn describe(
     (described.node_id, described.directory) = (node.id(), copy.directory.clone());
     (described.topic_id, described.partition) = (state.topic_id.clone(), state.partition);
     let lost_offset = match partition_of(metadata, state) {
-        None => Some(state.log_start_offset),
+        None => {
+            described.topic.clone_from(&state.successor_name);
+            Some(state.log_start_offset)
+        }
         Some((topic, partition)) => {
             (described.topic, described.topic_id) = (topic.name.clone(), topic.id.clone());
             described.partition = partition;

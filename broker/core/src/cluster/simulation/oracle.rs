@@ -198,8 +198,9 @@ impl Oracle {
         let (Change { old, added, .. }, group) = (change, change.new.group);
         for node in change.evicted(world) {
             let down_s = world.now - self.up_at.get(&node).copied().unwrap_or(0);
-            let is_overdue =
-                !world.is_up(node) && down_s + DETECTION_S >= world.policy.replace_after.as_secs();
+            let is_unproven = world.machines[node].uptime(world.now) < PROBATION_S_MAX;
+            let is_overdue = (!world.is_up(node) || is_unproven)
+                && down_s + DETECTION_S >= world.policy.replace_after.as_secs();
             assert!(
                 is_overdue,
                 "C6: #{group} leaves node {node}, which has been down for {down_s} s"

@@ -101,7 +101,8 @@ impl Node {
         retries.run_with_timeout(REQUEST_TIMEOUT, attempt).await
     }
 
-    async fn try_confirm(&self) -> Option<()> {
+    /// Makes one attempt of [`Self::confirm_metadata`].
+    pub(crate) async fn try_confirm(&self) -> Option<()> {
         let requested_at = self.inner.deps.clock.monotonic();
         let index = tokio::time::timeout(ATTEMPT_TIMEOUT, self.read_index()).await.ok()??;
         // Skip this if already up to date: `wait_applied` publishes a view, which wakes all

@@ -192,6 +192,7 @@ impl Core {
             remote: None,
             remote_index: 0,
             conflict: None,
+            successor_name: String::new(),
         })?;
         Ok(())
     }

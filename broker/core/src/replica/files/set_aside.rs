@@ -4,25 +4,30 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use highwater_storage::{Disk, StorageError};
+use highwater_wire::internal::ReplicaState;
 
 use super::directories::{SET_ASIDE, intact_state};
+use crate::ids::METADATA_GROUP;
 use crate::replica::Engine;
 
-/// The size of each copy, by the name of its directory. A copy never changes.
+/// The size of each partition's copy, by the name of its directory; `None` if it cannot be read.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SetAsideSizes(BTreeMap<String, u64>);
+pub(crate) struct SetAsideSizes(BTreeMap<String, Option<u64>>);
 
 impl SetAsideSizes {
-    pub(crate) fn bytes(&self) -> u64 {
-        self.0.values().sum()
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn bytes(&self) -> Option<u64> {
+        self.0.values().copied().sum()
     }
 }
 
-/// Counts what it cannot read as empty.
-fn size_of_tree(disk: &dyn Disk, path: &Path) -> u64 {
+fn size_of_tree(disk: &dyn Disk, path: &Path) -> Option<u64> {
     match disk.list(path) {
         Ok(names) => names.iter().map(|name| size_of_tree(disk, &path.join(name))).sum(),
-        Err(_) => disk.open(path, 0).map_or(0, |file| file.len()),
+        Err(_) => disk.open(path, 0).ok().map(|file| file.len()),
     }
 }
 
@@ -38,11 +43,13 @@ impl Engine {
         Ok(copies.collect())
     }
 
-    /// Measures the copies that are not among the `known` ones. Blocks.
+    /// Measures the copies that are not among the `known` ones, since a copy never changes. Those of
+    /// the metadata are small, and have no events. Blocks.
     pub(crate) fn measure_set_aside(&self, known: &SetAsideSizes) -> SetAsideSizes {
-        let sizes = self.set_aside_directories().into_iter().flatten().map(|(_, directory)| {
+        let copies = self.set_aside_directories().into_iter().flatten();
+        let sizes = copies.filter(|(group, _)| *group != METADATA_GROUP).map(|(_, directory)| {
             let measure = || size_of_tree(&**self.disk(), &self.inner.config.dir.join(&directory));
-            let bytes = known.0.get(&directory).copied().unwrap_or_else(measure);
+            let bytes = known.0.get(&directory).copied().flatten().or_else(measure);
             (directory, bytes)
         });
         SetAsideSizes(sizes.collect())
@@ -56,14 +63,16 @@ impl Engine {
         removed.map_err(|source| StorageError::Io { operation: "remove", path, source })
     }
 
-    /// Deletes the copies of the topics whose ID `is_deleted`. Blocks.
-    pub(crate) fn delete_set_aside_topics(
+    /// Deletes the copies whose directory and state make them `is_obsolete`. Blocks.
+    pub(crate) fn delete_set_aside_if(
         &self,
-        is_deleted: impl Fn(&str) -> bool,
+        is_obsolete: impl Fn(&Path, &ReplicaState) -> Result<bool, StorageError>,
     ) -> Result<(), StorageError> {
         for (_, directory) in self.set_aside_directories()? {
-            let state = intact_state(self.disk(), &self.inner.config.dir.join(&directory))?;
-            if state.is_some_and(|it| is_deleted(&it.topic_id)) {
+            let dir = self.inner.config.dir.join(&directory);
+            if let Some(state) = intact_state(self.disk(), &dir)?
+                && is_obsolete(&dir, &state)?
+            {
                 self.delete_set_aside(&directory)?;
             }
         }

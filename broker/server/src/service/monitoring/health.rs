@@ -169,13 +169,15 @@ impl MonitoringService {
             Vec::from_iter(self.config.schedules.paused.then(|| paused.into())),
         );
         add(Kind::QueueNotice, self.queue_service.queue_notices(principal));
-        add(Kind::UpgradeUnfinalized, Vec::from_iter(self.node.rollback_notice()));
         add(Kind::InternalPlaintext, Vec::from_iter(self.cluster.weak_tls_notice()));
         let unmatched = self.authorizer.unmatched_warnings(view.access.acls.principals());
         add(Kind::UnmatchedPrincipals, Vec::from_iter(unmatched));
         let unowned = self.queue_service.unowned_dead_letters(principal).into_iter();
         let short_lived = self.topics.short_lived_dead_letters(principal);
         add(Kind::DeadLetterNotice, unowned.chain(short_lived).collect());
+        found.extend(self.node.rollback_notice().map(|cause| {
+            Kind::UpgradeUnfinalized.of_cluster(cause).remedy([Step::Run("cluster finalize")])
+        }));
         found.extend(is_open(&view).then(|| {
             Kind::AuthorizationOff
                 .of_cluster("any client that can reach this cluster has full access")

@@ -21,7 +21,9 @@ impl MonitoringService {
             let known: Vec<String> = view.nodes.keys().map(ToString::to_string).collect();
             return Err(BrokerError::InvalidArgument {
                 field: "without_node_id".into(),
-                why: format!("there is no node {node}; the cluster has nodes {}", known.join(", ")),
+                why: self.node.replaced_message(node).unwrap_or_else(|| {
+                    format!("there is no node {node}; the cluster has nodes {}", known.join(", "))
+                }),
             });
         }
         Ok(self.check_shutdown(principal, &[node], &format!("node {node}")).await)

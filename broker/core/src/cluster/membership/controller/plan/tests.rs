@@ -276,3 +276,16 @@ fn cluster_is_not_reported_as_balanced_while_its_replicas_may_not_return() {
     reassign(&mut state, 1, &[(MoveReason::DiskUse, &[2])]);
     assert!(obstacles(&state)[0].starts_with("balancing holds back 1 move,"));
 }
+
+#[test]
+fn node_that_restarts_at_once_after_each_crash_loses_its_replicas() {
+    let mut state = cluster("----", &[&[1, 2, 3]]);
+    state.nodes[2].crashing_for = Some(Duration::ZERO);
+    assert_eq!(repair(&mut state), [[0; 0]; 0]);
+    state.nodes[2].crashing_for = Some(state.policy.replace_after);
+    let mut both = state.clone();
+    both.nodes[1].crashing_for = Some(state.policy.replace_after);
+    assert_eq!(repair(&mut both), [[0; 0]; 0], "half of the nodes are crashing");
+    let [target] = &repair(&mut state)[..] else { panic!("one move was expected") };
+    assert!(target.contains(&4) && !target.contains(&3), "{target:?}");
+}

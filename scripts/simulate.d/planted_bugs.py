@@ -127,7 +127,13 @@ BUGS = [
         "self.share(peak_bytes) < use_max",
         "purpose == Purpose::Replacement || self.share(peak_bytes) < use_max",
     ),
-    Bug("C7", "a node has no probation", "peers/stability.rs", "it.uptime < probation", "false"),
+    Bug(
+        "C7",
+        "a node has no probation",
+        "peers/stability.rs",
+        "it.uptime < probation(node.crashes, policy)",
+        "false",
+    ),
     Bug(
         "C8",
         "a dead node stays a member",

@@ -101,9 +101,6 @@ impl Engine {
         created_ms: i64,
     ) -> Result<bool, StorageError> {
         let Some(mut state) = intact_state(self.disk(), dir)? else { return Ok(false) };
-        if !state.successor_name.is_empty() {
-            return Ok(true);
-        }
         let first_late_offset = |from| {
             let mut found = None;
             let walked = self.walk_copy(dir, from, |piece, _| match piece {
@@ -123,9 +120,12 @@ impl Engine {
         if first_late_offset(end_offset.saturating_sub(1))?.is_none() {
             return Ok(false);
         }
-        state.log_start_offset = state.log_start_offset.max(first_late_offset(0)?.unwrap_or(0));
-        successor_name.clone_into(&mut state.successor_name);
-        ReplicaFiles::new(Arc::clone(self.disk()), dir).store_state(&state)?;
+        let start = state.log_start_offset;
+        let first = first_late_offset(start)?.unwrap_or(0).max(start);
+        if first > start || state.successor_name.is_empty() {
+            (state.log_start_offset, state.successor_name) = (first, successor_name.to_owned());
+            ReplicaFiles::new(Arc::clone(self.disk()), dir).store_state(&state)?;
+        }
         Ok(true)
     }
 

@@ -413,6 +413,9 @@ pub struct NodeStatus {
         u64,
         ::prost::alloc::string::String,
     >,
+    /// How often it has seen other nodes crash in a row, by node id. Lacks those that are stable again.
+    #[prost(btree_map = "uint64, uint32", tag = "16")]
+    pub crashes: ::prost::alloc::collections::BTreeMap<u64, u32>,
 }
 /// A node from which nothing arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,6 +1,7 @@
 //! Remembers how each node has run lately: its crashes, its probation, and its outage (ADR 133).
 //!
-//! Every node keeps this for all others, so a new metadata leader already knows it. It has no clock
+//! Every node keeps this for all others, so a new metadata leader already knows it. A node that has
+//! restarted learns of crashes, including its own, from the others' statuses. This module has no clock
 //! or I/O, and its times are monotonic.
 
 use std::collections::BTreeMap;
@@ -46,19 +47,26 @@ struct Record {
     overdue_at: Option<Duration>,
 }
 
+fn probation(crashes: u32, policy: &BalancePolicy) -> Duration {
+    (policy.probation * (1 << crashes.min(DOUBLINGS_MAX))).min(policy.replace_after)
+}
+
 impl Record {
     fn probation(&self, policy: &BalancePolicy) -> Duration {
-        (policy.probation * (1 << self.crashes.min(DOUBLINGS_MAX))).min(policy.replace_after)
+        probation(self.crashes, policy)
+    }
+
+    /// Returns the crashes in a row, unless the last run has ended their series.
+    fn recent_crashes(&self, policy: &BalancePolicy) -> u32 {
+        let stable_after = self.probation(policy) * STABLE_PROBATIONS;
+        if self.last_run.is_some_and(|it| it.uptime >= stable_after) { 0 } else { self.crashes }
     }
 
     fn observe(&mut self, run: Run, policy: &BalancePolicy, now: Duration) {
-        let ended = self.last_run.replace(run).filter(|it| it.boot_counter != run.boot_counter);
-        if let Some(ended) = ended {
-            if ended.uptime >= self.probation(policy) * STABLE_PROBATIONS {
-                self.crashes = 0;
-            }
-            self.crashes += u32::from(!ended.is_stopping);
+        if let Some(ended) = self.last_run.filter(|it| it.boot_counter != run.boot_counter) {
+            self.crashes = self.recent_crashes(policy) + u32::from(!ended.is_stopping);
         }
+        self.last_run = Some(run);
         if run.uptime >= self.probation(policy) {
             self.proven_at = now;
         }
@@ -93,6 +101,12 @@ impl Stability {
         }
     }
 
+    /// Returns the crashes for this node's status.
+    pub(crate) fn recent_crashes(&self, policy: &BalancePolicy) -> BTreeMap<NodeId, u32> {
+        let counts = self.0.iter().map(|(node, record)| (*node, record.recent_crashes(policy)));
+        counts.filter(|(_, crashes)| *crashes > 0).collect()
+    }
+
     /// Describes every member for the planner, with what this memory adds to the statuses.
     pub(crate) fn facts(
         &self,
@@ -104,6 +118,8 @@ impl Stability {
         let mut nodes = statuses.facts(metadata, now_ms);
         for node in &mut nodes {
             let status = statuses.by_node.get(&node.id);
+            let reported = statuses.by_node.values().filter_map(|it| it.crashes.get(&node.id));
+            node.crashes = reported.copied().max().unwrap_or(0);
             self.amend(node, status.map(|it| &**it), policy, now);
         }
         nodes
@@ -117,11 +133,10 @@ impl Stability {
         now: Duration,
     ) {
         let record = self.0.get(&node.id);
-        let probation = record.map_or(policy.probation, |it| it.probation(policy));
+        node.crashes = node.crashes.max(record.map_or(0, |it| it.crashes));
         let run = status.map(Run::of).or(record.and_then(|it| it.last_run));
-        node.is_on_probation = run.is_some_and(|it| it.uptime < probation);
+        node.is_on_probation = run.is_some_and(|it| it.uptime < probation(node.crashes, policy));
         let Some(record) = record else { return };
-        node.crashes = record.crashes;
         match &mut node.down_for {
             // A run that ended during its probation has not ended the outage.
             Some(down_for) if node.is_on_probation && !down_for.is_zero() => {
@@ -141,6 +156,8 @@ impl Stability {
 
 #[cfg(test)]
 mod tests {
+    use highwater_wire::internal::NodeImage;
+
     use super::*;
 
     /// Returns the crashes and the probation in seconds, after runs of these seconds have ended.
@@ -163,5 +180,26 @@ mod tests {
         assert_eq!(after(&[3; 9], false), (9, 80));
         assert_eq!(after(&[3, 3, 3, 240], false), (1, 20));
         assert_eq!(after(&[3; 9], true), (0, 10), "a restart is not a crash");
+    }
+
+    #[test]
+    fn restarted_node_learns_that_it_keeps_crashing() {
+        let nodes = [1, 2].map(|id| (id, NodeImage { id, ..NodeImage::default() }));
+        let metadata = Metadata { nodes: nodes.into_iter().collect(), ..Metadata::default() };
+        let (policy, now) = (BalancePolicy::default(), Duration::ZERO);
+        let statuses = |own, boot_counter, crashes| {
+            let stable = NodeStatus { crashes, ..NodeStatus::default() };
+            let new = NodeStatus { boot_counter, uptime_ms: Some(0), ..NodeStatus::default() };
+            NodeStatuses { own, by_node: [(1, stable.into()), (2, new.into())].into() }
+        };
+        let mut witness = Stability::default();
+        for boot_counter in 1..=3 {
+            witness.observe(&metadata, &statuses(1, boot_counter, [].into()), &policy, now);
+        }
+        let (mut restarted, told) =
+            (Stability::default(), statuses(2, 3, witness.recent_crashes(&policy)));
+        restarted.observe(&metadata, &told, &policy, now);
+        let facts = restarted.facts(&metadata, &told, &policy, (now, 0));
+        assert_eq!(Vec::from_iter(facts.iter().map(NodeFacts::is_crashing)), [false, true]);
     }
 }

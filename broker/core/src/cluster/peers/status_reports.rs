@@ -130,6 +130,7 @@ impl Node {
         });
         let board = &self.inner.statuses;
         let measured = board.measured.lock().clone();
+        let crashes = board.stability.lock().recent_crashes(&self.inner.balance_policy);
         let uptime_ms = u64::try_from(self.inner.peers.uptime().as_millis()).ok();
         NodeStatus {
             uptime_ms: uptime_ms.filter(|_| !board.has_founded.load(Ordering::Relaxed)),
@@ -139,6 +140,7 @@ impl Node {
                 .has(Kind::CannotCreateReplicas),
             lacks_store: board.lacks_store.load(Ordering::Relaxed),
             used_listeners: board.used_listeners.lock().iter().cloned().collect(),
+            crashes,
             silent: silent.collect(),
             relayed_node_ids: self.inner.deps.streams.relayed_peers(),
             is_disk_stalled: self.is_disk_stalled(self.id()),

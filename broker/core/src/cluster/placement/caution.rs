@@ -74,8 +74,7 @@ impl ClusterState {
 
     /// Whether a node has been down or crashing for so long that its replicas should be elsewhere.
     fn is_overdue(&self, node: &NodeFacts) -> bool {
-        let outage = node.down_for.or(node.crashing_for);
-        !node.is_in_maintenance && outage.is_some_and(|it| it >= self.policy.replace_after)
+        !node.is_in_maintenance && node.outage().is_some_and(|it| it >= self.policy.replace_after)
     }
 
     /// Returns the overdue nodes that still have replicas, apart from those that are being removed.
@@ -89,12 +88,13 @@ impl ClusterState {
             .is_some_and(|node| !node.is_up() && self.is_overdue(node) && !self.has_replicas(node))
     }
 
-    /// Whether a dead node should stop being a member, once it has no vote.
+    /// Whether a node should stop being a member, once it has no vote and is down.
     pub(crate) fn is_obsolete(&self, node: &NodeFacts) -> bool {
         self.metadata.feature_level >= REPLACED_LEVEL
             && self.metadata.balance.is_on
             && !node.is_leaving
-            && self.is_rebuilt(node.id)
+            && self.is_overdue(node)
+            && !self.has_replicas(node)
     }
 
     pub(crate) fn wide_outage(&self) -> Option<WideOutage> {
@@ -209,9 +209,9 @@ impl ClusterState {
             let node = self.node(image.id).filter(|node| !node.is_leaving)?;
             let is_voter = current.contains(&node.id);
             let may_return =
-                is_voter && node.down_for.is_some_and(|it| it < self.hand_over_after());
+                is_voter && node.outage().is_some_and(|it| it < self.hand_over_after());
             let can_store = node.is_up() && !node.is_impaired && !node.cannot_create_replicas;
-            let can_vote = can_store && (is_voter || !node.is_crashing());
+            let can_vote = can_store && !node.is_crashing();
             let candidate = Candidate {
                 id: node.id,
                 rack: &node.rack,

@@ -127,6 +127,11 @@ impl NodeFacts {
         self.down_for.is_none()
     }
 
+    /// Returns for how long it has been down, or has kept crashing.
+    pub(crate) fn outage(&self) -> Option<Duration> {
+        self.down_for.or(self.crashing_for)
+    }
+
     /// Returns all that makes the node unfit for a partition, the worst first.
     pub(crate) fn unfit(&self, is_tiered: bool) -> impl Iterator<Item = Unfit> + use<> {
         let reasons = [

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use highwater_wire::internal::{NodeStatus, SilentPeer};
 
 use super::STEP_S;
-use crate::cluster::NodeId;
 use crate::cluster::peers::stability::Stability;
 use crate::cluster::peers::statuses::NodeStatuses;
+use crate::cluster::{BalancePolicy, NodeId};
 
 /// A disk with less free space reports that it is full.
 const FULL_BYTES: u64 = 128 << 20;
@@ -215,7 +215,7 @@ impl Machines {
     }
 
     /// Starts and ends faults, and lets the `members` exchange messages.
-    pub(super) fn advance(&mut self, now: u64, members: &[NodeId]) {
+    pub(super) fn advance(&mut self, now: u64, members: &[NodeId], policy: &BalancePolicy) {
         self.broken_links.retain(|link| now < link.time.end);
         let mut started = Vec::new();
         for (node, machine) in (1..).zip(&mut self.all) {
@@ -245,7 +245,8 @@ impl Machines {
             }
         }
         for &node in members {
-            let status = Arc::new(self.measure(node, now, members));
+            let crashes = self[node].stability.recent_crashes(policy);
+            let status = Arc::new(NodeStatus { crashes, ..self.measure(node, now, members) });
             let disk_faults =
                 |it: &NodeStatus| (it.is_disk_full, it.is_disk_stalled, it.cannot_create_replicas);
             if disk_faults(&status) != disk_faults(&self[node].status) {

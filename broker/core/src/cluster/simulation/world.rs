@@ -165,7 +165,7 @@ impl World {
             self.register(node);
         }
         let members: Vec<NodeId> = self.members().collect();
-        self.machines.advance(self.now, &members);
+        self.machines.advance(self.now, &members, &self.policy);
         for &node in members.iter().filter(|it| self.machines[**it].is_running).collect::<Vec<_>>()
         {
             let (statuses, now) =

@@ -57,7 +57,8 @@ pub(crate) fn member_action(
         let obsolete =
             state.nodes.iter().filter(|it| next_step == Step::Done && state.is_obsolete(it));
         let is_free = |node: &NodeId| {
-            state.metadata.metadata_voters().all(|voter| voter != *node)
+            !state.is_up(*node)
+                && state.metadata.metadata_voters().all(|voter| voter != *node)
                 && !state.metadata.has_replicas_on(*node)
         };
         obsolete.map(|it| it.id).find(is_free).map(MemberAction::MarkReplaced)

@@ -6,8 +6,8 @@ use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{FinishReassignment, NodeImage, ReassignPartitions, ReplicaLoad};
 
 use super::*;
-use crate::cluster::metadata::Metadata;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
+use crate::cluster::metadata::{Metadata, REPLACED_LEVEL};
 use crate::cluster::placement::moves::{Stuck, cause};
 use crate::cluster::planner::NodeFacts;
 use crate::cluster::{BalancePolicy, PartitionView, TopicView, command};
@@ -288,4 +288,18 @@ fn node_that_restarts_at_once_after_each_crash_loses_its_replicas() {
     assert_eq!(repair(&mut both), [[0; 0]; 0], "half of the nodes are crashing");
     let [target] = &repair(&mut state)[..] else { panic!("one move was expected") };
     assert!(target.contains(&4) && !target.contains(&3), "{target:?}");
+}
+
+#[test]
+fn node_that_restarts_at_once_after_each_crash_loses_its_vote() {
+    let mut state = cluster("----", &[&[1, 2, 4]]);
+    Arc::make_mut(&mut state.metadata).feature_level = REPLACED_LEVEL;
+    let crash_for = |state: &mut ClusterState, time| {
+        let node = &mut state.nodes[2];
+        (node.is_on_probation, node.crashes, node.crashing_for) = (true, 9, Some(time));
+        state.better_voters(&[])
+    };
+    assert_eq!(crash_for(&mut state, Duration::ZERO), None);
+    let replace_after = state.policy.replace_after;
+    assert_eq!(crash_for(&mut state, replace_after), Some([1, 2, 4].into()));
 }

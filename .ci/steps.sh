@@ -156,7 +156,7 @@ step_clippy() {
 untyped_python='^scripts/(chart|kafka-clients|kafka-diff|kafka-suites|secured)\.d/('
 untyped_python+='check|aiokafka_client|librdkafka_client|administration|diff|differences|groups|scripts|wire|service|billing)\.py$'
 # The step `libraries` type-checks what imports the Python library.
-library_python='^(client/python|scripts/compare\.d/jobs|examples/shop)/'
+library_python='^(client/python|examples/shop)/'
 python_tests='/test_[^/]*\.py$|^scripts/kafka-copy\.d/check(_mirror)?\.py$'
 
 # Lints every script, found by its extension or its first line, and runs the scripts' unit tests.

@@ -60,14 +60,6 @@ start_highwater() {
     wait_healthy
 }
 
-remove_highwater() {
-    local node
-    for node in "${!waiter[@]}"; do
-        stop_node "$node" KILL
-        rm -r "$work/node$node"
-    done
-}
-
 # Starts $2 servers as setting $1 that sync as $3 says.
 start_nats() {
     local setting=$1 count=$2 sync=$3 node ports=() routes=() addresses=() pids=() port config
@@ -86,25 +78,6 @@ start_nats() {
     done
     for ((node = 0; node < count; node++)); do wait_for_port "${ports[node]}" "$setting-$node"; done
     options+=(--server "$setting=$(IFS=,; echo "${addresses[*]}")@$(IFS=,; echo "${pids[*]}")")
-}
-
-need_redis() {
-    command -v redis-server >/dev/null && return
-    [ -n "$install" ] || die "redis-server is missing: apt-get install redis-server, or --install, or leave it out of --sides"
-    apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends redis-server >/dev/null ||
-        die "apt-get cannot install redis-server"
-    # Debian starts one of its own.
-    if command -v systemctl >/dev/null; then systemctl disable --quiet --now redis-server 2>/dev/null || true; fi
-}
-
-start_redis() {
-    local setting=$1 fsync=$2
-    take_port
-    mkdir "$work/$setting"
-    run_beside "$setting" redis-server --port "$next_port" --bind 127.0.0.1 --dir "$work/$setting" --save '' \
-        --appendonly yes --appendfsync "$fsync" --auto-aof-rewrite-percentage 0
-    wait_for_port "$next_port" "$setting"
-    options+=(--server "$setting=127.0.0.1:$next_port@${started[-1]}")
 }
 
 start_rabbitmq() {

@@ -149,7 +149,9 @@ def warm_up(java: JavaLoad, plan: dict[str, dict[str, str]], servers: dict[str, 
     """Lets the JIT compilers of the client and of Kafka finish."""
     java_loads = [name for name in plan if LOADS[name].kind not in ("small", "single")]
     used = {server: LOADS[name] for name in reversed(java_loads) for server in plan[name].values()}
-    cold = [server for server in used if server.startswith("kafka")] or list(used)[:1]
+    kafkas = [server for server in used if server.startswith("kafka")]
+    # The client compiles again when it first meets the other kind of broker, and its consumer falls behind meanwhile.
+    cold = kafkas + [server for server in used if server not in kafkas][:1]
     for server in cold if seconds else []:
         print(f"warming up for {seconds} s ...", file=sys.stderr)
         java.measure(used[server], servers[server], seconds)

@@ -54,15 +54,13 @@ impl Nodes {
         self.runtime.block_on(until(text, || async { stdout(&self.run(line)).contains(text) }));
     }
 
-    /// Waits until each running node misses only this one, and so places no replica there.
+    /// Waits until the planner of each running node misses this one, and so places no replica there.
     fn until_dead(&self, node: u64) {
-        let servers = self.cluster.servers();
+        let (servers, wanted) = (self.cluster.servers(), format!("until node {node} returns"));
         for (_, server) in (1..).zip(servers.split(',')).filter(|(id, _)| *id != node) {
-            let arguments = ["--server", server, "cluster", "members", "-o", "json"];
+            let arguments = ["--server", server, "cluster", "balance"];
             self.runtime.block_on(until("the node is missed", || async {
-                let output = cli(self.dir.path(), &arguments);
-                serde_json::from_slice::<Vec<Value>>(&output.stdout)
-                    .is_ok_and(|all| all.iter().all(|it| it["alive"] == (it["id"] != node)))
+                stdout(&cli(self.dir.path(), &arguments)).contains(&wanted)
             }));
         }
     }
@@ -258,6 +256,10 @@ fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
         nodes.runtime.block_on(until("the topic", || async {
             nodes.run(&format!("topic create {topic} -p1 -r2 --if-not-exists")).status.success()
         }));
+        let described = nodes.run_ok(&format!("topic describe {topic} -o json"));
+        let replicas =
+            &serde_json::from_str::<Value>(&described).unwrap()["partitions"][0]["replicas"];
+        assert!(!replicas.as_array().unwrap().contains(&json!(dead_node)), "{described}");
         nodes.produce(&format!("produce {topic}"), &format!("{topic}\n"));
     };
     split_and_recover(&nodes, || create("payroll", 1), || create("public", 2));

@@ -39,7 +39,8 @@ impl Layout {
             let unfit = node.facts.unfit(*is_tiered).find(|it| *is_new || *it > Unfit::Starting);
             let cannot_store =
                 unfit >= Some(Unfit::Crashing) || !node.has_space(*bytes, Purpose::Request);
-            let is_unusable = (!node.has_files(), cannot_store, !node.facts.is_up());
+            // A node that has just started counts as down until it reports its first messages.
+            let is_unusable = (!node.has_files(), cannot_store, node.facts.down_for);
             let in_rack = self.in_rack_of(partition, index, leaving);
             let is_tight = !node.has_space(*bytes, Purpose::Replacement);
             // Empty partitions would all go to the emptiest disk, and fill it together.

@@ -192,6 +192,15 @@ fn a_node_that_is_down_or_full_gets_new_partitions_only_if_it_must() {
 }
 
 #[test]
+fn a_new_partition_that_needs_a_down_node_takes_the_one_with_the_shortest_outage() {
+    let mut cluster = Cluster::new("---");
+    cluster.node(1).down_for = Some(Duration::from_secs(2));
+    cluster.node(3).down_for = Some(Duration::from_millis(10));
+    cluster.create(4, 2);
+    assert_eq!(cluster.replicas(), [0, 4, 4]);
+}
+
+#[test]
 fn a_replacement_needs_a_live_node_with_room_and_prefers_another_rack() {
     let mut cluster = Cluster::new("xyxz").with_topic(10 * GIB, &[&[2, 1]]);
     let replace = |cluster: &Cluster, purpose| {

@@ -28,7 +28,7 @@ impl Layout {
     /// Pursues every goal after the replication factor.
     pub(crate) fn balance(&mut self, purpose: Purpose) {
         self.purpose = purpose;
-        self.separate_racks(purpose);
+        self.separate_racks();
         self.even_out();
         self.balance_leaders();
     }

@@ -84,8 +84,12 @@ impl ClusterState {
 
     /// Whether a node is dead, and all its replicas are elsewhere.
     pub(crate) fn is_rebuilt(&self, node: NodeId) -> bool {
-        self.node(node)
-            .is_some_and(|node| !node.is_up() && self.is_overdue(node) && !self.has_replicas(node))
+        self.node(node).is_some_and(|node| !node.is_up() && self.is_vacated(node))
+    }
+
+    /// Whether a node was given up, and holds no replica any more.
+    fn is_vacated(&self, node: &NodeFacts) -> bool {
+        self.is_overdue(node) && !self.has_replicas(node)
     }
 
     /// Whether a node should stop being a member, once it has no vote and is down.
@@ -93,8 +97,7 @@ impl ClusterState {
         self.metadata.feature_level >= REPLACED_LEVEL
             && self.metadata.balance.is_on
             && !node.is_leaving
-            && self.is_overdue(node)
-            && !self.has_replicas(node)
+            && self.is_vacated(node)
     }
 
     pub(crate) fn wide_outage(&self) -> Option<WideOutage> {

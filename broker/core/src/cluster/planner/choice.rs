@@ -39,7 +39,7 @@ impl Layout {
             let unfit = node.facts.unfit(*is_tiered).find(|it| *is_new || *it > Unfit::Starting);
             let cannot_store =
                 unfit >= Some(Unfit::Crashing) || !node.has_space(*bytes, Purpose::Request);
-            // A node that has just started counts as down until it reports its first messages.
+            // Of the nodes that are down, the one that was seen last is the likeliest to return.
             let is_unusable = (!node.has_files(), cannot_store, node.facts.down_for);
             let in_rack = self.in_rack_of(partition, index, leaving);
             let is_tight = !node.has_space(*bytes, Purpose::Replacement);
@@ -147,7 +147,8 @@ impl Layout {
 
     /// Moves replicas that share a rack to racks with fewer of them. Each move reduces the pairs
     /// of replicas in one rack.
-    pub(super) fn separate_racks(&mut self, purpose: Purpose) {
+    pub(super) fn separate_racks(&mut self) {
+        let purpose = self.purpose;
         let mut open: Vec<usize> = (0..self.nodes.len())
             .filter(|it| self.nodes[*it].accepts(Load::default(), purpose))
             .collect();

@@ -96,6 +96,9 @@ impl ClusterState {
             let counts = self.metadata.topics.partition_counts(node);
             (counts.target_replicas, counts.preferred)
         });
+        for (node, bytes) in self.loads.totals() {
+            layout.set_replica_bytes(node, bytes);
+        }
         for partition in self.moving() {
             for node in arriving(partition) {
                 layout.expect_arrival(node, self.loads.bytes_left(partition.group, node));

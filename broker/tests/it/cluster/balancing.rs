@@ -246,12 +246,22 @@ async fn dead_node_is_not_replaced_while_its_whole_rack_is_down() {
 async fn dead_node_is_not_replaced_on_a_nearly_full_disk() {
     let mut nodes = start_without_racks(3).await;
     let full = nodes.prepare_extra_node();
-    nodes.set_space(full, disk_with_use(85));
+    nodes.set_space(full, DiskSpace { free_bytes: 600 << 20, total_bytes: 4 << 30 });
     nodes.run_until_ready(full).await;
     nodes.stop(2).await;
     let report = report_with_obstacle(&nodes, "the space to stay below 80 % of its disk").await;
     assert_eq!(moves_for(&report, MoveReason::Replacement), (0, 0), "{report:?}");
     wait_for_counts(&nodes, &[4, 4, 4, 0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_node_is_replaced_on_a_large_disk_that_other_programs_have_nearly_filled() {
+    let mut nodes = start_without_racks(3).await;
+    let shared = nodes.prepare_extra_node();
+    nodes.set_space(shared, disk_with_use(90));
+    nodes.run_until_ready(shared).await;
+    nodes.stop(2).await;
+    wait_for_counts(&nodes, &[4, 4, 0, 4]).await;
 }
 
 /// Returns the metadata group's voters, once they meet a condition.

@@ -52,8 +52,9 @@ impl Loads {
         self.partitions.contains_key(&group)
     }
 
-    pub(crate) fn bytes_on(&self, node: NodeId) -> u64 {
-        self.totals.get(&node).copied().unwrap_or(0)
+    /// Returns the size of the replicas of each node that has reported.
+    pub(crate) fn totals(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        self.totals.iter().map(|(node, bytes)| (*node, *bytes))
     }
 
     pub(crate) fn bytes(&self, group: GroupId) -> u64 {

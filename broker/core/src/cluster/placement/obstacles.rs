@@ -12,9 +12,6 @@ use crate::cluster::planner::{NodeFacts, Purpose, Unfit};
 use crate::findings::{Finding, Kind, Step, count, format_list};
 use crate::time::rounded;
 
-/// A full disk that mostly holds other programs' files is reported only with less space than this.
-const SHARED_DISK_FREE_BYTES_MIN: u64 = 1 << 30;
-
 impl ClusterState {
     /// Returns the obstacles to a `plan`. `is_at_rest` means that nothing moves or is planned.
     pub(super) fn obstacles(&self, plan: &Plan, is_at_rest: bool) -> Vec<Finding> {
@@ -242,15 +239,11 @@ impl ClusterState {
         };
         let short = self.layout().short_of_space().into_iter();
         short.filter(move |node| !is_relieved(node)).map(|node| {
-            let is_ours = self.node(node).and_then(|it| it.disk).is_some_and(|disk| {
-                disk.free_bytes < SHARED_DISK_FREE_BYTES_MIN
-                    || self.loads.bytes_on(node) > disk.capacity_bytes / 10
-            });
             let cause = format!(
                 "node {node} has used more than 80 % of its disk, and no replica can move off it"
             );
-            let kind = if is_ours { Kind::DiskFilling } else { Kind::BalancingWaits };
-            let finding = kind.of_node(node, cause).advise("free space, or add a node");
+            let finding =
+                Kind::DiskFilling.of_node(node, cause).advise("free space, or add a node");
             finding.remedy([Step::RepairDisk(node)]).remedy([Step::AddNode(node)])
         })
     }

@@ -221,7 +221,8 @@ impl<'a> Sweep<'a> {
         let node = &self.layout.nodes[index];
         match self.goal {
             // The bits of floats that are not negative have the same order as their values.
-            Goal::FreeSpace | Goal::Bytes { .. } => node.disk_use().to_bits(),
+            Goal::FreeSpace => node.counted_use().to_bits(),
+            Goal::Bytes { .. } => node.disk_use().to_bits(),
             // The later goals break ties.
             Goal::TopicSpread => {
                 (self.layout.counts[index] as u64) << 40
@@ -241,7 +242,7 @@ impl<'a> Sweep<'a> {
         };
         match self.goal {
             Goal::FreeSpace => {
-                giver.disk_use() > DISK_USE_MAX && receiver.disk_use() < DISK_USE_MAX
+                giver.counted_use() > DISK_USE_MAX && receiver.counted_use() < DISK_USE_MAX
             }
             Goal::TopicSpread => self.layout.counts[from] > self.layout.counts[to] + 1,
             Goal::Bytes { .. } => {

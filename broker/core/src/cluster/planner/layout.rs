@@ -11,6 +11,10 @@ use crate::cluster::{GroupId, NodeId};
 pub(super) const DISK_USE_MAX: f64 = 0.8;
 /// Balancing stops short of that, so that a little growth does not undo a move.
 const BALANCED_USE_MAX: f64 = 0.75;
+/// Of a disk's used space, those limits count this much, plus a multiple of its replicas' size. So
+/// other programs' files block nothing while 1 GiB, plus four times the replicas' size, is free.
+const COUNTED_BYTES_BASE: u64 = 4 << 30;
+const COUNTED_PER_REPLICA_BYTE: u64 = 16;
 /// Even an operator's request leaves a twentieth of a disk free, within these bounds.
 const FREE_BYTES_MIN: Range<u64> = (16 << 20)..(1 << 30);
 
@@ -31,6 +35,8 @@ pub(super) struct Node {
     /// The partitions whose preferred leader it is.
     pub(super) leaders: usize,
     pub(super) used_bytes: u64,
+    /// The part of that which is known not to be replicas.
+    other_bytes: u64,
     /// The totals if every replica arrives before any leaves, because moves finish in any order.
     peak_replicas: usize,
     peak_bytes: u64,
@@ -46,6 +52,21 @@ impl Node {
         self.share(self.used_bytes)
     }
 
+    /// Returns the use of its disk that the limits apply to.
+    pub(super) fn counted_use(&self) -> f64 {
+        self.counted_share(self.used_bytes)
+    }
+
+    fn counted_share(&self, used_bytes: u64) -> f64 {
+        let replica_bytes = used_bytes.saturating_sub(self.other_bytes);
+        let counted_max = replica_bytes.saturating_mul(COUNTED_PER_REPLICA_BYTE);
+        let ignored = used_bytes.saturating_sub(counted_max).saturating_sub(COUNTED_BYTES_BASE);
+        self.facts.disk.map_or(0.0, |disk| {
+            (used_bytes - ignored) as f64
+                / (disk.capacity_bytes.saturating_sub(ignored)).max(1) as f64
+        })
+    }
+
     pub(super) fn has_files(&self) -> bool {
         self.facts.replicas_max.is_none_or(|max| self.peak_replicas < max)
     }
@@ -59,7 +80,8 @@ impl Node {
             Purpose::Replacement => DISK_USE_MAX,
             Purpose::Request | Purpose::Assignment => 1.0,
         };
-        self.share(peak_bytes) < use_max && capacity_bytes.saturating_sub(peak_bytes) >= free_min
+        self.counted_share(peak_bytes) < use_max
+            && capacity_bytes.saturating_sub(peak_bytes) >= free_min
     }
 
     /// Whether a move to this node may start.
@@ -147,6 +169,7 @@ impl Layout {
                 replicas,
                 leaders,
                 used_bytes,
+                other_bytes: 0,
                 peak_replicas: replicas,
                 peak_bytes: used_bytes,
             }
@@ -163,6 +186,12 @@ impl Layout {
 
     fn index_of(&self, node: NodeId) -> Option<usize> {
         self.nodes.binary_search_by_key(&node, |it| it.facts.id).ok()
+    }
+
+    /// Records the size of a node's replicas. Until then, all its used space counts as replicas.
+    pub(crate) fn set_replica_bytes(&mut self, node: NodeId, bytes: u64) {
+        let Some(index) = self.index_of(node) else { return };
+        self.nodes[index].other_bytes = self.nodes[index].used_bytes.saturating_sub(bytes);
     }
 
     /// Accounts for the bytes that a move in progress has yet to copy to a node.
@@ -203,8 +232,10 @@ impl Layout {
 
     /// Returns the live nodes whose disks are fuller than the goal allows.
     pub(crate) fn short_of_space(&self) -> Vec<NodeId> {
-        let full =
-            self.nodes.iter().filter(|node| node.facts.is_up() && node.disk_use() > DISK_USE_MAX);
+        let full = self
+            .nodes
+            .iter()
+            .filter(|node| node.facts.is_up() && node.counted_use() > DISK_USE_MAX);
         full.map(|node| node.facts.id).collect()
     }
 

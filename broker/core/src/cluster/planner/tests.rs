@@ -92,6 +92,9 @@ impl Cluster {
         let (nodes, replicas, leaders) = (self.facts(), self.replicas(), self.leaders());
         let count = |counts: &[u64], id| usize::try_from(counts[index(id)]).unwrap();
         let mut layout = Layout::new(&nodes, |id| (count(&replicas, id), count(&leaders, id)));
+        for (node, bytes) in nodes.iter().zip(self.bytes()) {
+            layout.set_replica_bytes(node.id, bytes);
+        }
         for topic in &self.topics {
             layout.add_topic(false);
             for Placed { nodes, bytes, events_per_s, is_fixed } in topic {
@@ -303,6 +306,21 @@ fn free_space_comes_before_the_spread_of_a_topic() {
     cluster.node(1).disk = Some(Disk { capacity_bytes: 100 * GIB, free_bytes: 25 * GIB });
     cluster.converge();
     assert_eq!(cluster.replicas(), [5, 15]);
+}
+
+#[test]
+fn other_programs_files_block_only_replicas_that_are_large_for_the_free_space() {
+    let is_accepted = |free_bytes, bytes| {
+        let mut cluster = Cluster::new("-");
+        cluster.node(1).disk = Some(Disk { capacity_bytes: 100 * GIB, free_bytes });
+        let load = Load { bytes, is_tiered: false };
+        cluster.layout().reserve(&[1], load, Purpose::Replacement).is_ok()
+    };
+    assert!(is_accepted(11 * GIB, GIB));
+    assert!(!is_accepted(11 * GIB, 3 * GIB));
+    assert!(!is_accepted(GIB, 1 << 20));
+    assert!(is_accepted(31 * GIB, 10 * GIB));
+    assert!(!is_accepted(29 * GIB, 10 * GIB));
 }
 
 /// A generator that is the same in every version.

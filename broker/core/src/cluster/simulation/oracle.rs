@@ -10,7 +10,7 @@ use highwater_wire::v1::MoveReason;
 
 use super::STEP_S;
 use super::machines::Defect;
-use super::world::{PROBATION_S_MAX, World, nodes_of};
+use super::world::{GIB, PROBATION_S_MAX, World, nodes_of};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::placement::moves::Move;
@@ -219,8 +219,12 @@ impl Oracle {
             // An operator's removal may start right after it, and fill the disk further.
             let share =
                 expected_use(world, node, group, |reason| reason == MoveReason::Replacement);
+            let machine = &world.machines[node];
+            // The controller's sizes are old, so this asks for half of the multiple that it keeps free.
+            let is_roomy = (1.0 - share) * machine.capacity_bytes as f64
+                > (GIB + 2 * machine.replica_bytes) as f64;
             assert!(
-                share < 0.8,
+                share < 0.8 || is_roomy,
                 "C6: rebuilding #{group} fills {share:.3} of the disk of node {node}"
             );
         }

@@ -225,6 +225,7 @@ impl Node {
         tasks.spawn(self.clone().membership_controller_loop());
         tasks.spawn(self.clone().finalization_loop());
         tasks.spawn(self.clone().lease_loop());
+        tasks.spawn(self.clone().producer_id_loop());
         tasks.spawn(self.clone().tombstone_expiry_loop());
         tasks.spawn(self.clone().leader_balance_loop());
         tasks.spawn(self.clone().abdication_loop());

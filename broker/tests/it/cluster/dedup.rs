@@ -24,6 +24,18 @@ async fn new_producer(nodes: &Nodes) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn first_producer_of_a_node_gets_an_id_without_the_metadata_majority() {
+    let mut nodes = Nodes::start(|_| {}).await;
+    // A lease has 1,000 IDs. Those that the cluster has not issued, or has withdrawn, count as lost.
+    let is_leased = |id: &i64| !nodes.broker(1).node().may_have_lost_producer("orders", *id);
+    let leases = || (1_000..10_000).step_by(1_000).filter(is_leased).count();
+    until("a lease for each node", || async { leases() >= 3 }).await;
+    nodes.stop(0).await;
+    nodes.stop(2).await;
+    assert_ne!(new_producer(&nodes).await, new_producer(&nodes).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retry_is_deduplicated_by_a_new_leader_and_after_a_full_restart() {
     let mut nodes = Nodes::start(|_| {}).await;
     nodes.clients(0).create_topic("orders", 1).await;

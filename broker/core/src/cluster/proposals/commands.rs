@@ -40,8 +40,6 @@ use crate::replica::DIGESTS_LEVEL;
 /// Timeout for a new topic's leader elections. The topic is created even if they time out.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCEMENT_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// Number of producer ids in one lease.
-const PRODUCER_IDS_PER_LEASE: u32 = 1_000;
 
 impl Node {
     /// Returns a handle whose metadata commands are applied only while `authorization` holds.
@@ -428,24 +426,6 @@ impl Node {
         let _ = tokio::time::timeout(LEADERS_TIMEOUT, all_announced).await;
         let topic = self.shared_view().topics.get(name).cloned();
         topic.ok_or_else(|| BrokerError::UnknownTopic { topic: name.to_owned() })
-    }
-
-    /// Allocates a producer id that is unique in the cluster.
-    pub async fn allocate_producer_id(&self) -> Result<i64, BrokerError> {
-        let mut unused_ids = self.inner.metadata.producer_ids.lock().await;
-        // Discard ids leased before a topic deletion or recovery: a new producer with such an id
-        // would be mistaken for one whose state was lost.
-        if unused_ids.0 >= unused_ids.1
-            || unused_ids.0 < self.metadata().log_history.highest_floor()
-        {
-            let count = PRODUCER_IDS_PER_LEASE;
-            let lease = internal::LeaseProducerIds { node_id: self.id(), count };
-            let outcome = self.propose_command(command(Command::LeaseProducerIds(lease))).await;
-            let outcome = outcome.map_err(prerequisite_failed)?;
-            *unused_ids = (outcome.first_producer_id, outcome.first_producer_id + i64::from(count));
-        }
-        unused_ids.0 += 1;
-        Ok(unused_ids.0 - 1)
     }
 
     /// Whether a producer may have written to a log of `topic` that was since deleted or truncated.

@@ -2,6 +2,7 @@
 //!
 //! `metadata` defines the commands, and `commands` proposes them.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -28,6 +29,8 @@ pub(crate) struct MetadataClient {
     pub(crate) leases: Mutex<Leases>,
     /// Held during an edit of users, rules or quotas below feature level 6.
     pub(crate) access_edit: tokio::sync::Mutex<()>,
-    /// The unused part of this node's lease of producer ids: next and end.
-    pub(crate) producer_ids: tokio::sync::Mutex<(i64, i64)>,
+    /// The rest of this node's lease of producer IDs.
+    pub(crate) unused_producer_ids: Mutex<Range<i64>>,
+    /// Held while the next lease is proposed.
+    pub(crate) producer_id_lease: tokio::sync::Mutex<()>,
 }

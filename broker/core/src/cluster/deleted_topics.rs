@@ -52,7 +52,9 @@ impl Node {
         self.engine().take_out_of_service(group).await;
         let engine = self.engine().clone();
         let keep = move || {
-            engine.keep_events_for(&engine.group_dir(group), &successor.name, successor.created_ms)
+            let Some(state) = engine.state_of(group)? else { return Ok(false) };
+            let dir = engine.group_dir(group);
+            engine.keep_events_for(&dir, state, &successor.name, successor.created_ms)
         };
         let is_late = self.run_blocking(keep).await?;
         if is_late {
@@ -70,7 +72,9 @@ impl Node {
         let (engine, metadata) = (self.engine().clone(), self.metadata());
         let delete = move || {
             engine.delete_set_aside_if(|dir, state| match metadata.successor_of(&state.topic_id) {
-                Some(it) => engine.keep_events_for(dir, &it.name, it.created_ms).map(|kept| !kept),
+                Some(it) => {
+                    Ok(!engine.keep_events_for(dir, state.clone(), &it.name, it.created_ms)?)
+                }
                 None => Ok(metadata.deleted_topic_ids.contains_key(&state.topic_id)),
             })
         };

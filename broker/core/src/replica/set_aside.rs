@@ -14,7 +14,7 @@ use highwater_wire::internal::ReplicaState;
 use super::engine::Engine;
 use super::envelope::EntryKind;
 use super::files::checkpoint::ReplicaFiles;
-use super::files::directories::{intact_state, unless_corrupt};
+use super::files::directories::unless_corrupt;
 use super::state::marker::Outcome;
 use super::state::marker_entry::MarkerEntry;
 
@@ -58,9 +58,16 @@ impl Engine {
 
     /// Returns the leader epoch and the offset at which a copy ends, unless it is damaged. Blocks.
     pub(crate) fn end_of(&self, copy: &RetiredCopy) -> Option<(u64, u64)> {
-        let end =
-            Log::peek_end(&**self.disk(), &self.inner.config.dir.join(&copy.directory)).ok()?;
-        Some((end.prev_term, end.next_offset))
+        let dir = self.inner.config.dir.join(&copy.directory);
+        let end = Log::peek_end(&**self.disk(), &dir).ok()?;
+        // That takes a damaged last entry for a torn write, although it may have been acknowledged.
+        let mut is_damaged = false;
+        let find_damage = |piece, _| {
+            is_damaged |= matches!(piece, Piece::Hole(hole) if hole.offsets.end > end.next_offset);
+            ControlFlow::Continue(())
+        };
+        self.walk_copy(&dir, end.next_offset, find_damage).ok()?;
+        (!is_damaged).then_some((end.prev_term, end.next_offset))
     }
 
     /// Whether a copy has a committed event at any of `offsets`. Blocks.
@@ -91,42 +98,40 @@ impl Engine {
         Ok(page.finish())
     }
 
-    /// Hides all events of a deleted topic's copy, apart from those that were appended after the
-    /// creation of its successor. Returns false if there are none. The copy must not be in service.
-    /// Blocks.
+    /// Hides the events of a deleted topic's copy that precede the creation of its successor. Returns
+    /// false if it is certain that there are no others. The copy must not be in service. Blocks.
     pub(crate) fn keep_events_for(
         &self,
         dir: &Path,
+        mut state: ReplicaState,
         successor_name: &str,
         created_ms: i64,
     ) -> Result<bool, StorageError> {
-        let Some(mut state) = intact_state(self.disk(), dir)? else { return Ok(false) };
-        let first_late_offset = |from| {
-            let mut found = None;
-            let walked = self.walk_copy(dir, from, |piece, _| match piece {
-                Piece::Entry(entry)
-                    if entry.end_offset() > entry.base_offset
-                        && entry.meta.append_time_ms >= created_ms =>
-                {
-                    found = Some(entry.base_offset);
-                    ControlFlow::Break(())
-                }
-                _ => ControlFlow::Continue(()),
-            });
-            unless_corrupt(walked.map(|()| found))
-        };
-        // Append times never decrease, so the segment of the last event tells whether there is any.
-        let end_offset = Log::peek_end(&**self.disk(), dir).map_or(0, |end| end.next_offset);
-        if first_late_offset(end_offset.saturating_sub(1))?.is_none() {
+        // A log that cannot be opened may hide late events.
+        let end = Log::peek_end(&**self.disk(), dir).ok();
+        // Append times never decrease, so the segment of the last event usually settles it.
+        let last_offset = end.map_or(0, |end| end.next_offset.saturating_sub(1));
+        let mut split = self.split_at(dir, last_offset, created_ms)?;
+        if split.early_end.is_none() {
+            split = self.split_at(dir, state.log_start_offset, created_ms)?;
+        }
+        if end.is_some() && !split.may_have_more {
             return Ok(false);
         }
-        let start = state.log_start_offset;
-        let first = first_late_offset(start)?.unwrap_or(0).max(start);
-        if first > start || state.successor_name.is_empty() {
+        let first = split.early_end.unwrap_or(0).max(state.log_start_offset);
+        if first > state.log_start_offset || state.successor_name.is_empty() {
             (state.log_start_offset, state.successor_name) = (first, successor_name.to_owned());
             ReplicaFiles::new(Arc::clone(self.disk()), dir).store_state(&state)?;
         }
         Ok(true)
+    }
+
+    /// Finds where a copy's events reach `time_ms`, in the files from offset `from` on.
+    fn split_at(&self, dir: &Path, from: u64, time_ms: i64) -> Result<Split, StorageError> {
+        let mut split = Split::default();
+        let walked = self.walk_copy(dir, from, |piece, _| split.visit(&piece, time_ms));
+        split.may_have_more |= unless_corrupt(walked.map(Some))?.is_none();
+        Ok(split)
     }
 
     /// Visits a copy's entries from the file that holds offset `from`. The second argument of `visit`
@@ -154,6 +159,32 @@ impl Engine {
             Some(start) => log.walk(start, &mut |piece| Ok(visit(piece, false))),
             None => Ok(()),
         }
+    }
+}
+
+/// Divides a copy's events at a time.
+#[derive(Default)]
+struct Split {
+    /// The offset after the last intact batch that was appended before that time.
+    early_end: Option<u64>,
+    /// Whether a later batch follows it, or damage that may have been one.
+    may_have_more: bool,
+}
+
+impl Split {
+    fn visit(&mut self, piece: &Piece, time_ms: i64) -> ControlFlow<()> {
+        match piece {
+            Piece::Hole(hole) => self.may_have_more |= !hole.offsets.is_empty(),
+            Piece::Entry(entry) if entry.meta.kind != EntryKind::Batch as u8 => {}
+            Piece::Entry(entry) if entry.meta.append_time_ms < time_ms => {
+                *self = Self { early_end: Some(entry.end_offset()), may_have_more: false };
+            }
+            Piece::Entry(_) => {
+                self.may_have_more = true;
+                return ControlFlow::Break(());
+            }
+        }
+        ControlFlow::Continue(())
     }
 }
 

@@ -17,7 +17,8 @@ use tokio::task::JoinSet;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::nodes::{Nodes, index_of};
-use super::processes::Process;
+use super::processes::{Process, partition_dir};
+use super::repair::corrupt;
 use super::tls::TestPki;
 use crate::certs::CertificateFiles;
 use crate::harness::*;
@@ -282,9 +283,9 @@ async fn tunnel_leads_only_from_a_member_to_another_member() {
     assert!(status.message().contains("cannot connect to node 3"), "{status}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-async fn cut_off_node_sets_aside_the_events_for_a_topic_that_was_created_again() {
+/// Publishes "deleted" to a topic on one node, cuts that node off, creates the topic again, and
+/// publishes "late" to the old one. Returns the network, that node, and a client.
+async fn publish_to_a_deleted_topic() -> (Network, u64, highwater_client::Admin) {
     let mut network = Network::start(3, None).await;
     let leader = network.metadata_leader().await;
     let (cut_off, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -296,14 +297,24 @@ async fn cut_off_node_sets_aside_the_events_for_a_topic_that_was_created_again()
         network.block(cut_off, node);
         network.block(node, cut_off);
     }
+    // `admin` might ask the node that is cut off.
+    let clients = network.clients(leader);
     until("the node being missed", || async {
-        let nodes = admin.cluster_info().await.unwrap().nodes;
-        nodes.iter().any(|node| node.id == cut_off && !node.alive)
+        let cluster = clients.cluster().get_cluster(v1::GetClusterRequest::default()).await;
+        cluster.unwrap().get_ref().nodes.iter().any(|node| node.id == cut_off && !node.alive)
     })
     .await;
-    admin.delete_topic("orders").await.unwrap();
+    let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
+    clients.topics().delete(delete).await.unwrap();
     network.create_topic(leader, leader).await;
     network.round_trip(cut_off, "late").await;
+    (network, cut_off, admin)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+async fn cut_off_node_sets_aside_the_events_for_a_topic_that_was_created_again() {
+    let (mut network, cut_off, admin) = publish_to_a_deleted_topic().await;
     network.unblock_all();
 
     let copies = || async { admin.set_aside_copies("orders").await.unwrap().copies };
@@ -320,4 +331,27 @@ async fn cut_off_node_sets_aside_the_events_for_a_topic_that_was_created_again()
 
     admin.delete_topic("orders").await.unwrap();
     until("its deletion with the new topic", || async { copies().await.is_empty() }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+async fn copy_is_kept_if_its_only_event_for_the_new_topic_is_damaged() {
+    let (mut network, cut_off, admin) = publish_to_a_deleted_topic().await;
+    let node = network.node(cut_off);
+    node.terminate();
+    node.wait_exit().await;
+    let files = std::fs::read_dir(partition_dir(node)).unwrap();
+    let mut files = files.map(|entry| entry.unwrap().path());
+    let segment = files.find(|path| path.extension().is_some_and(|it| it == "log")).unwrap();
+    let at = std::fs::read(&segment).unwrap().windows(4).position(|it| it == b"late").unwrap();
+    corrupt(&segment, at as u64);
+    node.run();
+    network.unblock_all();
+
+    let copies = || async { admin.set_aside_copies("orders").await.unwrap().copies };
+    let is_kept = || async { copies().await.iter().any(|it| it.lost_offset == Some(1)) };
+    until("the copy being kept from the damaged offset", is_kept).await;
+    let copy = copies().await.remove(0);
+    let (batches, _) = admin.read_set_aside(&copy, 0).await.unwrap();
+    assert!(batches.is_empty(), "the deleted topic's events stay hidden");
 }

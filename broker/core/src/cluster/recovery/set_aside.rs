@@ -201,8 +201,9 @@ fn describe(
             (described.topic, described.topic_id) = (topic.name.clone(), topic.id.clone());
             described.partition = partition;
             let history = &metadata.log_history;
-            let (gaps, are_all) =
-                history.gaps_since(state.group_id, end.map_or(0, |(epoch, _)| epoch));
+            // A damaged copy may predate every recovery.
+            let epoch = end.map_or(0, |(epoch, _)| epoch);
+            let (gaps, are_all) = history.gaps_since(state.group_id, epoch);
             described.has_unknown_gaps = !are_all;
             for gap in gaps {
                 if node
@@ -213,8 +214,7 @@ fn describe(
                 }
             }
             described.gaps.sort_unstable_by_key(|gap| gap.start);
-            let truncated =
-                end.and_then(|(epoch, _)| history.truncated_since(state.group_id, epoch));
+            let truncated = history.truncated_since(state.group_id, epoch);
             state.conflict.map(|conflict| conflict.offset).or(truncated)
         }
     };

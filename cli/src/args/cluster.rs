@@ -222,7 +222,10 @@ pub(crate) struct LostEvents {
     /// Print from this offset. Default: the first that the partition may lack.
     #[arg(long, requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
     pub(crate) offset: Option<i64>,
-    /// Delete the selected copies of --node, to free their space.
+    /// Delete the selected copies of --node, unless one may have events that its partition lacks.
     #[arg(long, requires = "node", conflicts_with = "offset")]
     pub(crate) delete: bool,
+    /// With --delete, also delete copies that may have such events.
+    #[arg(long, requires = "delete")]
+    pub(crate) discard_events: bool,
 }

@@ -58,12 +58,9 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
             && args.directory.as_ref().is_none_or(|directory| *directory == copy.directory)
     };
     let mut copies: Vec<SetAsideCopy> = listed.copies.into_iter().filter(is_selected).collect();
-    if let Some(node) = args.node.filter(|_| args.delete) {
-        let is_all = args.topic.is_none() && args.directory.is_none();
-        return delete(session, &admin, node, (!is_all).then_some(&copies[..])).await;
-    }
     copies.sort_by(|a, b| (name(a), a.partition).cmp(&(name(b), b.partition)));
-    let comparisons = stream::iter(copies.iter_mut().filter(|_| args.offset.is_none())).map(Ok);
+    let must_compare = args.offset.is_none() && !args.discard_events;
+    let comparisons = stream::iter(copies.iter_mut().filter(|_| must_compare)).map(Ok);
     let compare = comparisons.try_for_each_concurrent(CONCURRENT_COMPARISONS_MAX, async |copy| {
         let lost = compare::lost_offset(&admin, copy).await;
         let context = format!("comparing {} on node {}", copy.directory, copy.node);
@@ -73,6 +70,13 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     compare.await?;
     let mut silent = listed.silent_nodes;
     silent.retain(|silent| args.node.is_none_or(|node| node == *silent));
+    if let Some(node) = args.node.filter(|_| args.delete) {
+        if !args.discard_events {
+            check_nothing_is_lost(node, &copies, silent.is_empty())?;
+        }
+        let is_all = args.topic.is_none() && args.directory.is_none();
+        return delete(session, &admin, node, (!is_all).then_some(&copies[..])).await;
+    }
     if !silent.is_empty() {
         notice(&format!("warning: node {} did not respond, and may have copies", list(&silent)));
     }
@@ -82,6 +86,28 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     }
     let (copy, ranges) = choose(&copies, args.offset)?;
     print_events(&admin, copy, &ranges).await
+}
+
+/// Health names `--delete` as a remedy, so `--yes` alone must not destroy the last copy of an event.
+fn check_nothing_is_lost(
+    node: u64,
+    copies: &[SetAsideCopy],
+    is_listed: bool,
+) -> Result<(), Failure> {
+    if !is_listed {
+        return Err(Failure::new(Exit::TimedOut, &format!("node {node} did not list its copies")));
+    }
+    let unique = copies.iter().filter(|it| it.has_unknown_gaps || !lost_ranges(it).is_empty());
+    let unique = Vec::from_iter(unique.map(|it| &it.directory));
+    if unique.is_empty() {
+        return Ok(());
+    }
+    let message =
+        format!("node {node} may have the only copy of some events, in {}", list(&unique));
+    Err(Failure::error(message).hint(
+        "'broker-cli cluster lost-events TOPIC -p PARTITION' prints them; add --discard-events once \
+         you no longer need them",
+    ))
 }
 
 /// Deletes the `selected` copies of a node, or else all that it has set aside.
@@ -96,8 +122,7 @@ async fn delete(
         Some(copies) => Vec::from_iter(copies.iter().map(|it| it.directory.as_str())).join(", "),
         None => "all that is set aside".to_owned(),
     };
-    let loss = format!("deletes {what} on node {node}, with any events that their partitions lack");
-    output::confirm(session.yes, &loss)?;
+    output::confirm(session.yes, &format!("deletes {what} on node {node}"))?;
     let directories = selected.unwrap_or_default().iter().map(|it| it.directory.clone());
     let deleted = admin.delete_set_aside(node, directories.collect()).await;
     let deleted = deleted.map_err(|error| Failure::from(error).context("deleting the copies"))?;
@@ -135,9 +160,9 @@ fn copy_table(copies: &[SetAsideCopy]) -> String {
         let lost = match (ranges.is_empty(), copy.end_offset) {
             (false, _) if copy.has_unknown_gaps => format!("{}, and any gaps", ranges.join(", ")),
             (false, _) => ranges.join(", "),
-            (true, Some(_)) if copy.has_unknown_gaps => "unknown: gaps are not recorded".to_owned(),
+            (true, _) if copy.has_unknown_gaps => "unknown: gaps are not recorded".to_owned(),
             (true, Some(_)) => "none".to_owned(),
-            (true, None) => "unknown: the copy is damaged".to_owned(),
+            (true, None) => "none known: the copy is damaged".to_owned(),
         };
         let (partition, node) = (copy.partition.to_string(), copy.node.to_string());
         [name(copy).to_owned(), partition, node, copy.directory.clone(), lost]

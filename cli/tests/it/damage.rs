@@ -241,9 +241,15 @@ fn both_sides_of_a_conflict_end_up_in_the_topic() {
     nodes.until_output("cluster health", "lost-events --delete");
     let health: Value = serde_json::from_str(&nodes.run_ok("cluster health -o json")).unwrap();
     let findings = health["findings"].as_array().unwrap().iter();
-    for finding in findings.filter(|it| it["kind"] == "set_aside_copies") {
+    let remedies = findings.filter(|it| it["kind"] == "set_aside_copies").map(|finding| {
         let words = finding["remedies"][0][0]["arguments"].as_array().unwrap().iter();
-        nodes.run_ok(&Vec::from_iter(words.map(|it| it.as_str().unwrap())).join(" "));
+        Vec::from_iter(words.map(|it| it.as_str().unwrap())).join(" ")
+    });
+    let rejected = Vec::from_iter(remedies.filter(|remedy| !nodes.run(remedy).status.success()));
+    assert_eq!(nodes.run_ok("cluster lost-events orders -p0"), lost);
+    for remedy in rejected {
+        assert!(stderr(&nodes.run(&remedy)).contains("may have the only copy"));
+        nodes.run_ok(&format!("{remedy} --discard-events"));
     }
     assert!(!nodes.run_ok("cluster health").contains("set-aside"));
 }

@@ -124,8 +124,8 @@ BUGS = [
         "C6",
         "a replacement fills a disk",
         "planner/layout.rs",
-        "self.share(peak_bytes) < use_max",
-        "purpose == Purpose::Replacement || self.share(peak_bytes) < use_max",
+        "self.counted_share(peak_bytes) < use_max",
+        "purpose == Purpose::Replacement || self.counted_share(peak_bytes) < use_max",
     ),
     Bug(
         "C7",

@@ -95,7 +95,7 @@ fn check_nothing_is_lost(
     is_listed: bool,
 ) -> Result<(), Failure> {
     if !is_listed {
-        return Err(Failure::new(Exit::TimedOut, &format!("node {node} did not list its copies")));
+        return Err(Failure::new(Exit::TimedOut, format!("node {node} did not list its copies")));
     }
     let unique = copies.iter().filter(|it| it.has_unknown_gaps || !lost_ranges(it).is_empty());
     let unique = Vec::from_iter(unique.map(|it| &it.directory));

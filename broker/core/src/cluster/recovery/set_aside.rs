@@ -214,7 +214,12 @@ fn describe(
                 }
             }
             described.gaps.sort_unstable_by_key(|gap| gap.start);
-            let truncated = history.truncated_since(state.group_id, epoch);
+            let mut truncated = history.truncated_since(state.group_id, epoch);
+            if let (Some(offset), None) = (truncated, end)
+                && !node.engine().has_events(copy, offset..u64::MAX)?
+            {
+                truncated = None;
+            }
             state.conflict.map(|conflict| conflict.offset).or(truncated)
         }
     };

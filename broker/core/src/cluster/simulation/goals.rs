@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::oracle::{can_leave_one_rack, has_live_majority, has_wide_outage};
-use super::world::{INTERNAL_REPLICAS, World, nodes_of};
+use super::world::{GIB, INTERNAL_REPLICAS, World, nodes_of};
 use crate::cluster::placement::ClusterState;
 use crate::cluster::placement::moves::Move;
 use crate::cluster::{NodeId, PartitionView, TopicView};
@@ -21,8 +21,8 @@ const BUSY_EVENTS_PER_S: u64 = 10;
 #[derive(Debug, Default)]
 struct Score {
     rack_pairs: usize,
-    /// The bytes beyond 80 % of each disk.
-    excess_bytes: u64,
+    /// The free space that disks lack to be below 80 %, or to have ample space for their replicas.
+    lacking_bytes: u64,
     topic_squares: Vec<u64>,
     disk_squares: f64,
     disk_spread: f64,
@@ -84,7 +84,11 @@ impl Score {
                 (world.machines[node].capacity_bytes, world.machines[node].free_bytes());
             let used = (capacity - free + gained.of(node)).saturating_sub(shed.of(node));
             let share = used as f64 / capacity as f64;
-            score.excess_bytes += used.saturating_sub(capacity / 5 * 4);
+            let reported = state.loads.totals().find(|(id, _)| *id == node);
+            let replica_bytes = reported
+                .map_or(used, |(_, bytes)| (bytes + gained.of(node)).saturating_sub(shed.of(node)));
+            let wanted_free = (used / 4).min(GIB + 4 * replica_bytes);
+            score.lacking_bytes += wanted_free.saturating_sub(capacity.saturating_sub(used));
             score.disk_squares += share * used as f64;
             (lowest, highest) = (lowest.min(share), highest.max(share));
         }
@@ -98,7 +102,7 @@ impl Score {
 
     /// Whether it is better than `before` in the first goal in which they differ.
     fn improves_on(&self, before: &Self, copies_data: bool) -> bool {
-        let first_goals = |it: &Self| (it.rack_pairs, it.excess_bytes);
+        let first_goals = |it: &Self| (it.rack_pairs, it.lacking_bytes);
         if first_goals(self) != first_goals(before) {
             first_goals(self) < first_goals(before)
         } else if self.topic_squares != before.topic_squares {

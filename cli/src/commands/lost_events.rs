@@ -71,11 +71,16 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     let mut silent = listed.silent_nodes;
     silent.retain(|silent| args.node.is_none_or(|node| node == *silent));
     if let Some(node) = args.node.filter(|_| args.delete) {
+        let is_all = args.topic.is_none() && args.directory.is_none();
+        if is_all && args.discard_events {
+            return delete(session, &admin, node, None).await;
+        }
         if !args.discard_events {
             check_nothing_is_lost(node, &copies, silent.is_empty())?;
         }
-        let is_all = args.topic.is_none() && args.directory.is_none();
-        return delete(session, &admin, node, (!is_all).then_some(&copies[..])).await;
+        // A replica that conflicts with its partition is listed before it is set aside.
+        copies.retain(|copy| args.directory.is_some() || copy.directory.starts_with("set-aside/"));
+        return delete(session, &admin, node, Some(&copies)).await;
     }
     if !silent.is_empty() {
         notice(&format!("warning: node {} did not respond, and may have copies", list(&silent)));
@@ -110,7 +115,7 @@ fn check_nothing_is_lost(
     ))
 }
 
-/// Deletes the `selected` copies of a node, or else all that it has set aside.
+/// Deletes the `selected` copies of a node, or else all that it has set aside by then.
 async fn delete(
     session: &Session,
     admin: &Admin,
@@ -119,7 +124,7 @@ async fn delete(
 ) -> Result<(), Failure> {
     let what = match selected {
         Some([]) => return Err(Failure::new(Exit::NotFound, "found no such copy")),
-        Some(copies) => Vec::from_iter(copies.iter().map(|it| it.directory.as_str())).join(", "),
+        Some(copies) => list(&Vec::from_iter(copies.iter().map(|it| &it.directory))),
         None => "all that is set aside".to_owned(),
     };
     output::confirm(session.yes, &format!("deletes {what} on node {node}"))?;

@@ -255,6 +255,25 @@ fn both_sides_of_a_conflict_end_up_in_the_topic() {
 }
 
 #[test]
+fn deletion_of_copies_names_those_that_it_has_checked() {
+    let nodes = Nodes::start(1);
+    nodes.run_ok("topic create orders -p1");
+    nodes.produce("produce orders", "first\n");
+    nodes.kill(&[0]);
+    let data_dir = &nodes.data_dirs[0];
+    std::fs::create_dir_all(data_dir.join("set-aside")).unwrap();
+    copy_dir(&data_dir.join("groups/1"), &data_dir.join("set-aside/1-1"));
+    nodes.restart(&[0], || ());
+
+    // A request for all would also delete a copy that is set aside during the prompt.
+    let (server, line) = (nodes.cluster.servers(), "cluster lost-events --delete --node 1");
+    let arguments = Vec::from_iter(["--server", &server].into_iter().chain(line.split(' ')));
+    let unconfirmed = cli(nodes.dir.path(), &arguments);
+    assert!(stderr(&unconfirmed).contains("deletes set-aside/1-1 on node 1"), "{unconfirmed:?}");
+    assert_eq!(nodes.run_ok(line), "deleted 1 replica on node 1\n");
+}
+
+#[test]
 fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
     let nodes = Nodes::start(3);
     let create = |topic: &str, dead_node: u64| {

@@ -28,6 +28,10 @@ struct Tiered {
 
 impl Tiered {
     async fn start(change: impl Fn(&mut Config)) -> Self {
+        Self::with_replicas(3, change).await
+    }
+
+    async fn with_replicas(replicas: u32, change: impl Fn(&mut Config)) -> Self {
         let store = MemoryStore::new();
         let use_store = with_store(&store);
         let configure = |config: &mut Config| {
@@ -35,7 +39,7 @@ impl Tiered {
             change(config);
         };
         let nodes = Nodes::start(configure).await;
-        let raft_group = create_in_small_segments(&nodes, 3).await;
+        let raft_group = create_in_small_segments(&nodes, replicas).await;
         let tiered = Self { nodes, store, raft_group };
         tiered.update(remote_only()).await;
         tiered
@@ -278,6 +282,28 @@ async fn disabling_deletes_only_remote_records_and_enabling_starts_again() {
     tiered.set("remote.storage.enable", "true").await;
     tiered.until_dropped(3).await;
     tiered.assert_reads(2..3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_stay_local_while_their_topic_may_have_been_deleted() {
+    let mut tiered = Tiered::with_replicas(1, |_| {}).await;
+    tiered.upload(0..1).await;
+    let leader = tiered.nodes.leader(tiered.raft_group).await;
+    for other in [(leader + 1) % 3, (leader + 2) % 3] {
+        tiered.nodes.stop(other).await;
+    }
+
+    // The uploader applies local retention between two uploads.
+    let replica = tiered.nodes.replica(leader, tiered.raft_group);
+    for offset in 1..3 {
+        tiered.nodes.clients(leader).publish("orders", 0, &["late"]).await;
+        let is_uploaded = || replica.remote_pointer().is_some_and(|it| it.end_offset > offset);
+        until("the upload", || async { is_uploaded() }).await;
+    }
+    assert_eq!(replica.local_start_offset(), 1);
+
+    tiered.nodes.run((leader + 1) % 3).await;
+    until("local retention resuming", || async { replica.local_start_offset() == 3 }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

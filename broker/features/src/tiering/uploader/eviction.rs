@@ -11,6 +11,7 @@ use tokio::sync::SemaphorePermit;
 use super::{Slots, Uploader};
 use crate::replica::{PartitionHandle, RemotePointer};
 use crate::tiering::directory::Directory;
+use crate::tiering::policy::Mode;
 use crate::tiering::{TieringError, local_log};
 
 /// The most objects that one step looks for, so that uploads do not wait long.
@@ -43,6 +44,11 @@ impl Uploader {
                 self.host.check_owner().await?;
                 self.directory.put_again(&object, bytes).await?;
             }
+        }
+        // A leader that is cut off may be appending to a deleted topic. The node can keep those
+        // events for the topic's successor only while they are local (ADR 133). Uploads continue.
+        if !matches!(self.host.confirmed_mode().await, Ok(Mode::Upload)) {
+            return Ok(());
         }
         self.commit(Some(pointer), RemotePointer { local_start_offset, ..pointer }).await
     }

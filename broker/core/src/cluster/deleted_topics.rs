@@ -52,6 +52,7 @@ impl Node {
         self.engine().take_out_of_service(group).await;
         let engine = self.engine().clone();
         let keep = move || {
+            // The replica may have changed its state until it stopped.
             let Some(state) = engine.state_of(group)? else { return Ok(false) };
             let dir = engine.group_dir(group);
             engine.keep_events_for(&dir, state, &successor.name, successor.created_ms)

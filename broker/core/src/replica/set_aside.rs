@@ -7,7 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_storage::{DamagedCompacted, DamagedLog, Log, Piece, StorageError, StoredEntry};
+use highwater_storage::{
+    DamagedCompacted, DamagedLog, Log, LogStart, Piece, StorageError, StoredEntry,
+};
 use highwater_wire::batch::BatchHeader;
 use highwater_wire::internal::ReplicaState;
 
@@ -57,17 +59,26 @@ impl Engine {
     }
 
     /// Returns the leader epoch and the offset at which a copy ends, unless it is damaged. Blocks.
-    pub(crate) fn end_of(&self, copy: &RetiredCopy) -> Option<(u64, u64)> {
-        let dir = self.inner.config.dir.join(&copy.directory);
-        let end = Log::peek_end(&**self.disk(), &dir).ok()?;
-        // That takes a damaged last entry for a torn write, although it may have been acknowledged.
-        let mut is_damaged = false;
-        let find_damage = |piece, _| {
-            is_damaged |= matches!(piece, Piece::Hole(hole) if hole.offsets.end > end.next_offset);
-            ControlFlow::Continue(())
-        };
-        self.walk_copy(&dir, end.next_offset, find_damage).ok()?;
-        (!is_damaged).then_some((end.prev_term, end.next_offset))
+    pub(crate) fn end_of(&self, copy: &RetiredCopy) -> Result<Option<(u64, u64)>, StorageError> {
+        let end = self.intact_end(&self.inner.config.dir.join(&copy.directory))?;
+        Ok(end.map(|end| (end.prev_term, end.next_offset)))
+    }
+
+    /// Returns the end of the log in `dir`, unless damage hides it.
+    fn intact_end(&self, dir: &Path) -> Result<Option<LogStart>, StorageError> {
+        let end = Log::peek_end(&**self.disk(), dir).and_then(|end| {
+            // That takes a damaged last entry, which may have been acknowledged, for a torn write.
+            let mut is_damaged = false;
+            self.walk_copy(dir, end.next_offset, |piece, _| {
+                is_damaged |= matches!(piece, Piece::Hole(it) if it.offsets.end > end.next_offset);
+                ControlFlow::Continue(())
+            })?;
+            Ok((!is_damaged).then_some(end))
+        });
+        end.or_else(|error| match error {
+            StorageError::Io { .. } => Err(error),
+            _ => Ok(None),
+        })
     }
 
     /// Whether a copy has a committed event at any of `offsets`. Blocks.
@@ -107,8 +118,8 @@ impl Engine {
         successor_name: &str,
         created_ms: i64,
     ) -> Result<bool, StorageError> {
-        // A log that cannot be opened may hide late events.
-        let end = Log::peek_end(&**self.disk(), dir).ok();
+        // Damage may hide late events.
+        let end = self.intact_end(dir)?;
         // Append times never decrease, so the segment of the last event usually settles it.
         let last_offset = end.map_or(0, |end| end.next_offset.saturating_sub(1));
         let mut split = self.split_at(dir, last_offset, created_ms)?;

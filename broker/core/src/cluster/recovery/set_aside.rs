@@ -35,7 +35,10 @@ impl SetAsideCopies<'_> {
         for (node, response) in nodes.iter().zip(join_all(calls).await) {
             match response {
                 Ok(response) => listed.copies.extend(response.copies),
-                Err(_) => listed.silent_node_ids.push(*node),
+                Err(error) => {
+                    tracing::info!(node, %error, "cannot list a node's set-aside copies");
+                    listed.silent_node_ids.push(*node);
+                }
             }
         }
         listed
@@ -188,7 +191,7 @@ fn describe(
     metadata: &Metadata,
     copy: &RetiredCopy,
 ) -> Result<v1::SetAsideCopy, StorageError> {
-    let (state, end) = (&copy.state, node.engine().end_of(copy));
+    let (state, end) = (&copy.state, node.engine().end_of(copy)?);
     let mut described = v1::SetAsideCopy::default();
     (described.node_id, described.directory) = (node.id(), copy.directory.clone());
     (described.topic_id, described.partition) = (state.topic_id.clone(), state.partition);
@@ -214,6 +217,7 @@ fn describe(
                 }
             }
             described.gaps.sort_unstable_by_key(|gap| gap.start);
+            // Without the copy's epoch, only its events show whether a recovery concerns it.
             let mut truncated = history.truncated_since(state.group_id, epoch);
             if let (Some(offset), None) = (truncated, end)
                 && !node.engine().has_events(copy, offset..u64::MAX)?

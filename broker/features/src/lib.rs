@@ -17,8 +17,8 @@ pub mod tiering;
 pub mod transactions;
 
 use highwater_broker_core::{
-    access, backoff, budget, cluster, env, error, internal_topics, log_throttle, metrics, replica,
-    time,
+    access, backoff, budget, cluster, env, error, findings, internal_topics, log_throttle, metrics,
+    replica, time,
 };
 
 /// Tests use the same allocator as the binary. With the C library's, the simulator spends a third

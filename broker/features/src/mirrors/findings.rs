@@ -189,11 +189,6 @@ pub(super) fn blocking_if(is_blocking: bool, mut finding: MirrorFinding) -> Mirr
     finding
 }
 
-/// Returns a number with a noun whose plural ends in `s`.
-pub(super) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// Identifies what a finding is about, whatever its details and its count.
 pub(super) fn subject(finding: &MirrorFinding) -> (&str, &str, &str, &[String]) {
     let name = if Kind::of(finding) == Kind::Unchecked { &finding.text } else { &finding.name };

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_wire::internal::{MirroredLetters, QueueLetters, SourceInventory};
 use highwater_wire::v1::MirrorFinding;
 
-use super::findings::{Kind, QUEUE, TOPIC, blocking_if, counted, printable, with_count};
+use super::findings::{Kind, QUEUE, TOPIC, blocking_if, printable, with_count};
 use super::target::{LocalMirror, LocalTopic};
 use crate::cluster::GroupId;
+use crate::findings::Count;
 use crate::replica::OffsetSet;
 use crate::replica::queue_limits::REDRIVEN_RANGES_MAX;
 
@@ -20,10 +21,9 @@ pub(super) fn schedule_findings(
     for (name, &count) in &inventory.pending_schedules {
         if local.topics.contains_key(name) {
             let predicate = format!(
-                "has {}{} at the source; schedules are not copied, so create them here and cancel \
+                "has {} at the source; schedules are not copied, so create them here and cancel \
                  them there",
-                if inventory.has_more_schedules { "at least " } else { "" },
-                counted(count, "pending schedule")
+                Count::new(count, inventory.has_more_schedules).of("pending schedule")
             );
             let finding = Kind::PendingSchedules.about(TOPIC, name, predicate);
             findings.push(with_count(finding, Some(count)));
@@ -74,7 +74,9 @@ impl LetterPlan<'_> {
         }
         for ((queue, topic), (Obstacle { why, is_blocking }, count)) in left {
             let letters = match count {
-                Some(count) => format!("has {}", counted(count, "waiting dead letter")),
+                Some(count) => {
+                    format!("has {}", Count::new(count, false).of("waiting dead letter"))
+                }
                 None => "may have waiting dead letters".to_owned(),
             };
             let predicate = format!("{letters} at the source, which the mirror cannot copy: {why}");

@@ -16,12 +16,11 @@ use highwater_wire::v1::{MirrorFinding, MirrorVerification};
 pub(super) use self::activity::quiet_at_ms;
 pub use self::retention::destructive_settings;
 use super::copy::is_compared;
-use super::findings::{
-    Kind, SETTING, TOPIC, blocking_if, counted, prioritize, subject, with_count,
-};
+use super::findings::{Kind, SETTING, TOPIC, blocking_if, prioritize, subject, with_count};
 use super::survey::bounded;
 use super::target::{LocalMirror, LocalTopic, Reports};
 use crate::cluster::{GroupId, MirrorState, MirrorStop, TopicPatterns};
+use crate::findings::Count;
 
 /// A switch's warning about a producer ends once the source has been watched for this long.
 const RECENT_WRITES_SHOWN_MS: i64 = 600_000;
@@ -333,8 +332,10 @@ impl<'a> Check<'a> {
             surveyed.copy_start_offset.min(surveyed.end_offset).checked_sub(start)
         });
         let count = missing.fold(0, u64::saturating_add);
-        let predicate =
-            format!("lacks {} at its start that the source retains", counted(count, "offset"));
+        let predicate = format!(
+            "lacks {} at its start that the source retains",
+            Count::new(count, false).of("offset")
+        );
         let finding = Kind::StartMissing.about(TOPIC, &topic.view.name, predicate);
         (count > 0).then(|| with_count(finding, Some(count)))
     }
@@ -350,8 +351,7 @@ impl<'a> Check<'a> {
         });
         let count = Some(missing.fold(0, u64::saturating_add)).filter(|count| *count > 0)?;
         let is_exact = self.is_current && topic.mirrored.failure.is_empty();
-        let offsets =
-            format!("{}{}", if is_exact { "" } else { "at least " }, counted(count, "offset"));
+        let offsets = Count::new(count, !is_exact).of("offset");
         let (kind, predicate) = match topic.is_switched() {
             true => {
                 (Kind::UnmirroredOffsets, format!("has stopped without {offsets} of the source"))
@@ -364,8 +364,10 @@ impl<'a> Check<'a> {
     fn skipped(&self, topic: &LocalTopic) -> Option<MirrorFinding> {
         let reports = topic.partitions().filter_map(|(_, group)| self.evidence.reports.get(&group));
         let count = reports.map(|report| report.skipped_offsets).fold(0, u64::saturating_add);
-        let predicate =
-            format!("skipped {} that the source had already deleted", counted(count, "offset"));
+        let predicate = format!(
+            "skipped {} that the source had already deleted",
+            Count::new(count, false).of("offset")
+        );
         let finding = Kind::SkippedOffsets.about(TOPIC, &topic.view.name, predicate);
         (count > 0).then(|| with_count(finding, Some(count)))
     }

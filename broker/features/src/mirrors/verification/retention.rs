@@ -8,7 +8,8 @@ use highwater_wire::v1::MirrorFinding;
 
 use super::Evidence;
 use crate::cluster::topic_config::{TieringConfig, TopicConfig};
-use crate::mirrors::findings::{Kind, SETTING, counted, with_count};
+use crate::findings::Count;
+use crate::mirrors::findings::{Kind, SETTING, with_count};
 use crate::mirrors::target::{LocalMirror, LocalTopic, Reports};
 
 const UNLIMITED: &str = "-1";
@@ -55,7 +56,7 @@ pub fn destructive_settings(topic: &LocalTopic, reports: &Reports) -> Vec<Suspen
 
 fn amount(setting: &SuspendedSetting) -> String {
     let unknown = || "an unknown number of offsets".to_owned();
-    setting.offsets.map_or_else(unknown, |count| counted(count, "offset"))
+    setting.offsets.map_or_else(unknown, |count| Count::new(count, false).of("offset"))
 }
 
 /// Reports the settings that a switch would replace, or that would delete records if it cannot.

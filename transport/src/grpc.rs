@@ -54,12 +54,14 @@ const COALESCE_BYTES: usize = 32 << 10;
 /// thousands of streams, and each would otherwise keep the memory of its largest response.
 const RETAINED_BYTES_MAX: usize = 8 << 10;
 /// Size of the prefix of each message: the compression flag and the length.
-const HEADER_BYTES: usize = 5;
+#[doc(hidden)]
+pub const HEADER_BYTES: usize = 5;
 const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 
 /// Encoded data that has not been sent yet.
+#[doc(hidden)]
 #[derive(Debug, Default)]
-struct EncodeBuffer {
+pub struct EncodeBuffer {
     finished: VecDeque<Bytes>,
     finished_bytes: usize,
     /// The open buffer, which follows `finished`.
@@ -71,8 +73,8 @@ struct EncodeBuffer {
 }
 
 impl EncodeBuffer {
-    /// Fails on a message of 4 GiB or more, which the format cannot hold.
-    fn encode(&mut self, message: &impl Message) -> Result<(), Status> {
+    /// Adds a message with its header. Fails at 4 GiB or more, which the format cannot hold.
+    pub fn encode(&mut self, message: &impl Message) -> Result<(), Status> {
         let bytes = u32::try_from(message.encoded_len())
             .map_err(|_| Status::internal("a message of more than 4 GiB cannot be sent"))?;
         self.put_u8(0);
@@ -94,7 +96,8 @@ impl EncodeBuffer {
         }
     }
 
-    fn next(&mut self) -> Option<Bytes> {
+    /// Takes the next piece to send.
+    pub fn next_piece(&mut self) -> Option<Bytes> {
         if self.finished.is_empty() {
             self.end_piece();
         }
@@ -186,7 +189,7 @@ where
                 this.outcome = Some(status);
             }
         }
-        if let Some(piece) = this.pieces.next() {
+        if let Some(piece) = this.pieces.next_piece() {
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
         if this.messages.is_some() {
@@ -518,7 +521,7 @@ mod tests {
             messages.iter().for_each(|message| pieces.encode(message).unwrap());
             let expected = expected(&messages);
             assert_eq!(pieces.bytes(), expected.len());
-            let found: Vec<Bytes> = std::iter::from_fn(|| pieces.next()).collect();
+            let found: Vec<Bytes> = std::iter::from_fn(|| pieces.next_piece()).collect();
             assert_eq!(found.concat(), expected);
             assert_eq!(pieces.bytes(), 0);
             let shared = found.iter().filter(|piece| piece.as_ptr() == payload.as_ptr()).count();
@@ -533,7 +536,7 @@ mod tests {
         let mut pieces = EncodeBuffer::default();
         pieces.encode(&message).unwrap();
         assert_eq!(pieces.current.capacity(), HEADER_BYTES + message.encoded_len());
-        assert_eq!(pieces.next().unwrap()[HEADER_BYTES..], message.encode_to_vec());
+        assert_eq!(pieces.next_piece().unwrap()[HEADER_BYTES..], message.encode_to_vec());
     }
 
     #[test]

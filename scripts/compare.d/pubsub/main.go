@@ -76,16 +76,13 @@ func run(clusters map[string]cluster) error {
 		"nats":          {"NATS JetStream", nats, jetStream{nats, false}.run},
 		"nats-window":   {"NATS JetStream, equal window", nats, jetStream{nats, true}.run},
 	}
-	var sides, ownSides []side
+	var sides []side
 	for name := range strings.SplitSeq(*sideNames, ",") {
 		side, ok := known[name]
 		if !ok {
 			return fmt.Errorf("unknown side '%s' in --sides", name)
 		}
 		sides = append(sides, side)
-		if !strings.HasPrefix(name, "nats") {
-			ownSides = append(ownSides, side)
-		}
 	}
 	all := cluster{pids: slices.Concat(nodes.pids, nats.pids)}
 
@@ -95,10 +92,10 @@ func run(clusters map[string]cluster) error {
 		failures = append(failures, measureStreams(nodes))
 	}
 	// Before the servers have large files to delete.
-	if slices.Contains(measurements, "latency") && len(ownSides) > 0 {
-		results, err := takeTurns("latency", ownSides, all, load{rate: latencyEventsPerSecond, workers: 1})
+	if slices.Contains(measurements, "latency") {
+		results, err := takeTurns("latency", sides, all, load{rate: latencyEventsPerSecond, workers: 1})
 		failures = append(failures, err)
-		printTable(fmt.Sprintf("From publish to delivery at %d events/s", latencyEventsPerSecond), ownSides, results,
+		printTable(fmt.Sprintf("From publish to delivery at %d events/s", latencyEventsPerSecond), sides, results,
 			column{"p50, ms", 2, true, func(r result) float64 { return r.p50.Seconds() * 1000 }},
 			column{"p99, ms", 2, true, func(r result) float64 { return r.p99.Seconds() * 1000 }})
 	}

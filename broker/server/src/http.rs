@@ -67,7 +67,7 @@ pub(crate) async fn serve(
 
 /// Serves one connection, as HTTP/2 if it starts with the preface: proxies may use prior knowledge.
 async fn serve_connection(
-    socket: Socket,
+    mut socket: Socket,
     router: Router,
     tasks: Tasks,
     mut closing: watch::Receiver<bool>,

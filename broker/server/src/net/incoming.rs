@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
@@ -138,6 +139,8 @@ pub(crate) type ConnectionStream<I> = BoxStream<'static, (I, Socket)>;
 #[derive(Debug)]
 pub(crate) struct Socket {
     wire: PlainOrTls,
+    /// Input that has been inspected, but not read.
+    peeked: Bytes,
     greeting: Option<Greeting>,
     permit: ConnectionPermit,
     /// Counts a client in the metrics.
@@ -149,11 +152,19 @@ impl Socket {
         self.permit.eviction()
     }
 
-    /// Peeks at the first bytes of a plaintext connection, and returns whether they equal `start`.
-    pub(crate) async fn begins_with<const N: usize>(&self, start: &[u8; N]) -> bool {
-        let PlainOrTls::Plain(stream) = &self.wire else { return false };
-        let mut first = [0; N];
-        stream.peek(&mut first).await.is_ok_and(|count| first[..count] == *start)
+    fn new(wire: PlainOrTls, greeting: Option<Greeting>, permit: ConnectionPermit) -> Self {
+        Self { wire, peeked: Bytes::new(), greeting, permit, _gauge: None }
+    }
+
+    /// Returns whether the connection's first bytes equal `start`, and leaves them to the next read.
+    pub(crate) async fn begins_with(&mut self, start: &[u8]) -> bool {
+        let mut first = Vec::with_capacity(start.len());
+        while first.len() < start.len()
+            && start.starts_with(&first)
+            && matches!(self.read_buf(&mut first).await, Ok(1..))
+        {}
+        self.peeked = first.into();
+        self.peeked.starts_with(start)
     }
 }
 
@@ -201,7 +212,8 @@ pub(crate) fn accept_clients(
                 Ok(wire) => {
                     let (user, is_private) = (wire.user(), info.is_private || !is_plain);
                     let greeting = Greeting::expect_bytes(protocol_start.greeting_bytes);
-                    let socket = Socket { wire, greeting, permit, _gauge: Some(gauge) };
+                    let socket =
+                        Socket { _gauge: Some(gauge), ..Socket::new(wire, greeting, permit) };
                     Some((Connection { user, is_private, ..info }, socket))
                 }
                 Err(why) => {
@@ -252,7 +264,7 @@ pub(crate) fn accept_admin_socket(
                 );
                 let info = Connection::for_admin_socket(Arc::new(in_flight));
                 let wire = PlainOrTls::Unix(stream);
-                let socket = Socket { wire, greeting: None, permit, _gauge: None };
+                let socket = Socket::new(wire, None, permit);
                 return Some(((info, socket), listener));
             }
         }
@@ -277,7 +289,7 @@ pub(crate) fn accept_nodes(
             let identified = wire.and_then(|wire| {
                 let node = wire.node()?;
                 let greeting = Greeting::expect_bytes(protocol_start.greeting_bytes);
-                Ok((Caller { node }, Socket { wire, greeting, permit, _gauge: None }))
+                Ok((Caller { node }, Socket::new(wire, greeting, permit)))
             });
             match identified {
                 Ok(socket) => Some(socket),
@@ -315,9 +327,7 @@ pub(crate) fn accept_probes(
     limiter: Arc<ConnectionLimiter>,
     protocol_start: ProtocolStart,
 ) -> ConnectionStream<()> {
-    let open = |(stream, permit)| {
-        ((), Socket { wire: PlainOrTls::Plain(stream), greeting: None, permit, _gauge: None })
-    };
+    let open = |(stream, permit)| ((), Socket::new(PlainOrTls::Plain(stream), None, permit));
     let rejection = Some(protocol_start.rejection);
     accept_loop(listener, limiter, ConnectionKind::Probe, rejection).map(open).boxed()
 }
@@ -401,7 +411,11 @@ impl AsyncRead for Socket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { wire, greeting, .. } = &mut *self;
+        let Self { wire, peeked, greeting, .. } = &mut *self;
+        if !peeked.is_empty() {
+            buffer.put_slice(&peeked.split_to(peeked.len().min(buffer.remaining())));
+            return Poll::Ready(Ok(()));
+        }
         let before = buffer.filled().len();
         let read = Pin::new(wire).poll_read(context, buffer);
         if let Some(pending) = greeting {

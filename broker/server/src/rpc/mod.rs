@@ -290,13 +290,24 @@ impl Servers {
         let copy_guard = Arc::clone(&self.copy_guard);
         peers::NodeService { context, in_flight: Arc::clone(&in_flight), copy_guard }
             .register_methods(&mut calls);
-        peers::RaftTransport::new(&self.service, closing).register_methods(&mut calls);
+        let raft =
+            peers::RaftTransport::new(Arc::clone(&self.service), Arc::clone(&in_flight), closing);
+        raft.clone().register_methods(&mut calls);
         peers::GrpcWorkLinks::new(&self).register_methods(&mut calls);
         peers::RelayService::new(&self).register_methods(&mut calls);
         let handlers = self.node_handlers(calls.into_handler(Routes::default()), in_flight);
         let sockets = accept_nodes(socket, self.limits(), self.tls.nodes, HTTP2);
         let limits = Http2Limits::for_nodes(self.service.config.limits.streams_per_connection);
-        serve(sockets, handlers, limits, self.service.tasks.clone(), self.closing).await;
+        let serve = |(caller, socket)| {
+            let (raft, handler) = (raft.clone(), handlers(caller, &socket));
+            let (tasks, closing) = (self.service.tasks.clone(), self.closing.clone());
+            async move {
+                if let Some(socket) = raft.serve_if_link(caller, socket).await {
+                    serve::serve_one(limits, tasks, socket, handler, closing).await;
+                }
+            }
+        };
+        crate::net::serve_each(sockets, self.closing.clone(), serve).await;
     }
 }
 

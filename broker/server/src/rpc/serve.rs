@@ -78,7 +78,7 @@ fn settings(limits: Http2Limits) -> Builder {
     http2
 }
 
-async fn serve_one(
+pub(super) async fn serve_one(
     limits: Http2Limits,
     tasks: Tasks,
     socket: Socket,

@@ -38,13 +38,17 @@ struct Network {
 
 impl Network {
     async fn start(count: u64, pki: Option<&TestPki>) -> Self {
+        Self::start_with(count, pki, Passes::Anything).await
+    }
+
+    async fn start_with(count: u64, pki: Option<&TestPki>, passes: Passes) -> Self {
         let (dir, mut proxies) = (tempfile::tempdir().unwrap(), JoinSet::new());
         let (mut seeds, mut internal, mut blocked) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..count {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let (upstream, pid) = (free_address(), watch::Sender::new(Vec::new()));
             seeds.push(listener.local_addr().unwrap().to_string());
-            proxies.spawn(proxy(listener, upstream.clone(), pid.subscribe()));
+            proxies.spawn(proxy(listener, upstream.clone(), passes, pid.subscribe()));
             internal.push(upstream);
             blocked.push(pid);
         }
@@ -159,13 +163,29 @@ impl Network {
     }
 }
 
-async fn proxy(listener: TcpListener, upstream: String, blocked: watch::Receiver<Vec<u32>>) {
+#[derive(Clone, Copy, PartialEq)]
+enum Passes {
+    Anything,
+    OnlyHttp2,
+}
+
+async fn proxy(
+    listener: TcpListener,
+    upstream: String,
+    passes: Passes,
+    blocked: watch::Receiver<Vec<u32>>,
+) {
     let mut connections = JoinSet::new();
     while let Ok((mut from, caller)) = listener.accept().await {
         while connections.try_join_next().is_some() {}
         let (upstream, mut blocked) = (upstream.clone(), blocked.clone());
         let own = listener.local_addr().unwrap();
         connections.spawn(async move {
+            let mut first = [0];
+            if passes == Passes::OnlyHttp2 && from.peek(&mut first).await.is_ok() && first != *b"P"
+            {
+                return;
+            }
             let Ok(mut to) = TcpStream::connect(upstream).await else { return };
             _ = (from.set_nodelay(true), to.set_nodelay(true));
             let is_blocked = |pids: &Vec<u32>| pids.iter().any(|pid| owns(*pid, caller, own));
@@ -354,4 +374,15 @@ async fn copy_is_kept_if_its_only_event_for_the_new_topic_is_damaged() {
     let copy = copies().await.remove(0);
     let (batches, _) = admin.read_set_aside(&copy, 0).await.unwrap();
     assert!(batches.is_empty(), "the deleted topic's events stay hidden");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_use_links_unless_a_proxy_passes_on_only_http2() {
+    for passes in [Passes::Anything, Passes::OnlyHttp2] {
+        let network = Network::start_with(2, None, passes).await;
+        network.create_topic(1, 2).await;
+        network.round_trip(1, "forwarded").await;
+        let uses_grpc = network.nodes[0].log_output().contains("cannot open a link to a peer");
+        assert_eq!(uses_grpc, passes == Passes::OnlyHttp2);
+    }
 }

@@ -3,6 +3,7 @@
 mod modes;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use highwater_broker::StartError;
 use highwater_broker::cluster::FEATURE_LEVEL;
@@ -13,7 +14,14 @@ use highwater_proto::internal::node_service_client::NodeServiceClient;
 use highwater_proto::internal::raft_transport_service_client::RaftTransportServiceClient;
 use highwater_storage::{Identity, RealDisk};
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
@@ -156,6 +164,32 @@ impl Intruder {
     }
 }
 
+/// Opens a link with a node's certificate, and returns the response to a hello that it rejects.
+async fn link_rejection(
+    address: &str,
+    authority: &TestCa,
+    issued: &CertificateFiles,
+    hello: internal::PeerHello,
+) -> String {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(&authority.file).unwrap()).unwrap();
+    let chain = vec![CertificateDer::from_pem_file(&issued.certificate).unwrap()];
+    let config = ClientConfig::builder_with_provider(ring::default_provider().into());
+    let config = config.with_safe_default_protocol_versions().unwrap();
+    let key = PrivateKeyDer::from_pem_file(&issued.key).unwrap();
+    let config = config.with_root_certificates(roots).with_client_auth_cert(chain, key).unwrap();
+    let socket = TcpStream::connect(address).await.unwrap();
+    let name = socket.peer_addr().unwrap().ip().into();
+    let mut link = TlsConnector::from(Arc::new(config)).connect(name, socket).await.unwrap();
+    let hello = prost::Message::encode_to_vec(&hello);
+    let length = u32::try_from(hello.len()).unwrap().to_be_bytes();
+    link.write_all(&[&b"HIGHWATER LINK/1\0"[..], &length, &hello].concat()).await.unwrap();
+    let mut response = Vec::new();
+    // The node closes the socket without a TLS alert.
+    _ = soon("the end of the link", link.read_to_end(&mut response)).await;
+    String::from_utf8_lossy(&response).into_owned()
+}
+
 /// Builds a vote request between two nodes' metadata replicas. It poses as a leadership transfer to
 /// bypass the leader lease.
 fn vote(nodes: &Nodes, from: u64, to: u64, term: u64) -> internal::PeerBatch {
@@ -209,6 +243,8 @@ async fn raft_messages_that_impersonate_a_node_are_rejected() {
     refused.expect_err("a certificate that names no node");
     let second = pki.node(2);
     let why = intruder(Some(&second)).exchange_as(hello(3), evil()).await.unwrap_err();
+    assert!(why.contains("its certificate is node 2's"), "{why}");
+    let why = link_rejection(&address, &pki.authority, &second, hello(3)).await;
     assert!(why.contains("its certificate is node 2's"), "{why}");
 
     // A real member must not send messages for another node's replica.

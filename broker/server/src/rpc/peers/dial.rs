@@ -1,4 +1,4 @@
-//! Opens HTTP/2 connections to other nodes on their current routes, and verifies that the peer's
+//! Opens connections to other nodes on their current routes, and verifies that the peer's
 //! certificate is for the intended node.
 
 use std::io;
@@ -20,7 +20,6 @@ use tower::util::ServiceFn;
 
 use super::copy_guard::CopyGuard;
 use super::failures::tls_error;
-use super::inline_executor::InlineExecutor;
 use super::routes::{Route, RouteTable, Wire};
 use super::tunnels;
 use crate::cluster::NodeId;
@@ -49,8 +48,6 @@ pub(crate) struct Dialer {
     tls: Option<Arc<NodeTls>>,
     stage: TlsStage,
     tasks: Tasks,
-    /// Runs connections instead of `tasks`.
-    executor: Option<InlineExecutor>,
     sockets: HttpConnector<CachingResolver>,
     guard: Option<Arc<CopyGuard>>,
     routes: Arc<RouteTable>,
@@ -69,7 +66,6 @@ impl Dialer {
             tls,
             stage,
             tasks,
-            executor: None,
             sockets,
             guard: None,
             routes: Arc::default(),
@@ -91,12 +87,6 @@ impl Dialer {
     /// Returns a dialer whose connections `guard` must allow. A running node uses only those.
     pub(crate) fn guarded_by(self, guard: Arc<CopyGuard>) -> Self {
         Self { guard: Some(guard), ..self }
-    }
-
-    /// Returns a dialer for one connection, and the new executor that will run it.
-    pub(super) fn with_inline_executor(&self) -> (Self, InlineExecutor) {
-        let executor = InlineExecutor::start(&self.tasks);
-        (Self { executor: Some(executor.clone()), ..self.clone() }, executor)
     }
 
     /// Returns a dialer in another mode. Without a certificate it still dials plaintext.
@@ -148,7 +138,12 @@ impl Dialer {
         tower::service_fn(Box::new(connect))
     }
 
-    async fn open_guarded(&self, address: &str, nodes: &[NodeId]) -> io::Result<Box<dyn Wire>> {
+    /// Opens a connection to one of `nodes`, for any protocol.
+    pub(super) async fn open_guarded(
+        &self,
+        address: &str,
+        nodes: &[NodeId],
+    ) -> io::Result<Box<dyn Wire>> {
         let route = self.route_to(address);
         // First, so that a dead address costs one timeout.
         let connection = self.open_on(&route, address, nodes).await?;
@@ -166,7 +161,7 @@ impl Dialer {
     async fn check_guard(&self, route: Route, address: &str) -> io::Result<()> {
         let Some(guard) = &self.guard else { return Ok(()) };
         let relay = route.relay_id();
-        let unguarded = Self { guard: None, executor: None, ..self.with_route(route) };
+        let unguarded = Self { guard: None, ..self.with_route(route) };
         guard.check(&unguarded, address, relay).await
     }
 
@@ -188,7 +183,7 @@ impl Dialer {
         let stream = match route.relay() {
             None => route.attach(self.open_socket(address).await?),
             Some(relay) => {
-                let direct = Self { executor: None, ..self.with_route(Route::direct()) };
+                let direct = self.with_route(Route::direct());
                 let connected = direct.connect(&relay.address, Some(relay.id)).await;
                 route.attach(tunnels::open(connected, relay, &self.tasks).await?)
             }
@@ -234,12 +229,8 @@ impl Dialer {
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-        let endpoint = match &self.executor {
-            Some(executor) => endpoint.executor(executor.clone()),
-            None => endpoint.executor(self.tasks.clone()),
-        };
-        Ok(endpoint
+        Ok(Endpoint::from_shared(format!("http://{address}"))?
+            .executor(self.tasks.clone())
             .initial_stream_window_size(self.stream_window_bytes)
             .initial_connection_window_size(self.connection_window_bytes)
             .http2_adaptive_window(false)

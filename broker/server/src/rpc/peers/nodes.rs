@@ -20,6 +20,7 @@ use crate::net::InFlight;
 use crate::rpc::calls::Calls;
 use crate::rpc::listener_context::ListenerContext;
 use crate::rpc::status;
+use crate::service::with_deferred_inputs;
 use crate::service::{DescribeFor, run_blocking};
 
 /// NodeService of the internal listener.
@@ -39,6 +40,16 @@ impl NodeService {
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
         Sender::from_request(request).check_member(&self.node().shared_view())
     }
+}
+
+pub(super) fn batch_results(
+    results: Vec<Result<v1::ProduceResponse, BrokerError>>,
+) -> internal::ForwardBatchesResponse {
+    let results = results.into_iter().map(|result| internal::ForwardedBatchResult {
+        error: result.as_ref().err().map(|error| status::detail(error, &|_| None)),
+        response: result.ok(),
+    });
+    internal::ForwardBatchesResponse { results: results.collect() }
 }
 
 /// Converts a result to a response. Errors carry no addresses, which nodes already know.
@@ -296,12 +307,8 @@ impl NodeService {
     ) -> Result<Response<internal::ForwardBatchesResponse>, Status> {
         self.check(&request)?;
         let produce = self.context.service.produce();
-        let results = produce.produce_bundle_for_node(&self.in_flight, request.into_inner()).await;
-        let results = results.into_iter().map(|result| internal::ForwardedBatchResult {
-            error: result.as_ref().err().map(|error| status::detail(error, &|_| None)),
-            response: result.ok(),
-        });
-        Ok(Response::new(internal::ForwardBatchesResponse { results: results.collect() }))
+        let results = produce.produce_bundle_for_node(&self.in_flight, request.into_inner());
+        Ok(Response::new(batch_results(with_deferred_inputs(results).await)))
     }
 
     async fn forward_claim_fence(

@@ -1,4 +1,5 @@
-//! Raft traffic to other nodes: a bounded queue and a connection for each peer and worker.
+//! Raft traffic to other nodes: a stream with a bounded queue for each peer and worker. Each stream
+//! is a [link](super::link) if the peer and the network allow that, and otherwise a gRPC call.
 //!
 //! The streams to one peer are established together, and all reconnect if one breaks. The node's
 //! heartbeats on the first therefore do not hide the loss of another.
@@ -7,25 +8,29 @@
 //! peer, because Raft retransmits.
 
 use std::collections::HashMap;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures::Stream;
-use futures::future::{select_all, try_join_all};
+use futures::future::{BoxFuture, try_join_all};
+use futures::{FutureExt, StreamExt, TryFutureExt, stream};
 use highwater_transport::grpc;
 use highwater_wire::internal;
 use highwater_wire::internal::exchange_request::Message;
 use parking_lot::RwLock;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use super::batches::{batch_bytes, by_stream, split};
+use super::batches::{by_stream, split};
 use super::dial::Dialer;
-use super::inline_executor::InlineExecutor;
-use super::probe::ProbeError;
+use super::failures::format_with_causes;
+use super::link::{HELLO_TIMEOUT, Link, PendingResponse};
+use super::probe::{PeerReport, ProbeError};
+use super::queue::Queue;
 use crate::backoff::Backoff;
 use crate::cluster::NodeId;
 use crate::cluster::peer::{PeerEvents, PeerStreams, stream_of};
@@ -33,28 +38,15 @@ use crate::env::Tasks;
 use crate::net::PeerStages;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 
-/// The limit on batches queued for one stream.
-const QUEUED_BATCHES_MAX: usize = 1_024;
-
-/// The limit on bytes queued for all streams to one peer.
-const QUEUED_BYTES_MAX: u64 = 64 << 20;
-
-/// The sender itself writes a batch up to this size to an idle connection. A larger one is encoded
-/// and written on the runtime, while its worker continues.
-const INLINE_BYTES_MAX: u64 = 32 << 10;
-
 /// The reconnect backoff.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-
-/// The handshake timeout.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A peer that has never been connected is taken to be starting, until its backoffs add up to this.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);
 
 type Events = watch::Receiver<Option<Arc<dyn PeerEvents>>>;
 
-/// [`PeerStreams`] over gRPC.
+/// [`PeerStreams`] over the internal port.
 pub(crate) struct GrpcPeerStreams {
     tasks: Tasks,
     dialer: Dialer,
@@ -83,16 +75,19 @@ type QueueSlot = Arc<RwLock<Option<Arc<[StreamSender]>>>>;
 /// The sending side of an established stream.
 struct StreamSender {
     queue: Queue,
-    executor: InlineExecutor,
+    link: Option<Arc<Link>>,
+    /// A relayed stream is dropped as soon as the direct route works, with any calls in flight.
+    is_direct: bool,
 }
 
 impl StreamSender {
     fn send(&self, batch: internal::PeerBatch) -> bool {
-        if batch_bytes(&batch) <= INLINE_BYTES_MAX {
-            return self.executor.run_inline(|| self.queue.push(batch));
-        }
+        let unsent = match &self.link {
+            Some(link) => link.try_send(batch),
+            None => Some(batch),
+        };
         // Stop at the first dropped part, because the receiver would reject the later ones.
-        split(batch).into_iter().all(|part| self.queue.push(part))
+        unsent.is_none_or(|batch| split(batch).into_iter().all(|part| self.queue.push(part)))
     }
 }
 
@@ -100,36 +95,8 @@ impl StreamSender {
 struct OpenedStream {
     sender: StreamSender,
     hello: internal::PeerHello,
-    inbound: Streaming<internal::ExchangeResponse>,
-}
-
-/// The sending end of a queue.
-struct Queue {
-    batches: mpsc::Sender<(u64, internal::PeerBatch)>,
-    bytes: Arc<AtomicU64>,
-}
-
-impl Queue {
-    /// Creates a queue that counts its contents in `bytes`.
-    fn new(bytes: Arc<AtomicU64>) -> (Self, mpsc::Receiver<(u64, internal::PeerBatch)>) {
-        let (batches, receiver) = mpsc::channel(QUEUED_BATCHES_MAX);
-        (Self { batches, bytes }, receiver)
-    }
-
-    /// Queues the batch, or returns false if the queue is full or closed.
-    fn push(&self, batch: internal::PeerBatch) -> bool {
-        let bytes = batch_bytes(&batch);
-        // Concurrent pushes may each overshoot by one batch. That is acceptable for a memory bound.
-        if self.bytes.load(Ordering::Relaxed) + bytes > QUEUED_BYTES_MAX {
-            return false;
-        }
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let is_queued = self.batches.try_send((bytes, batch)).is_ok();
-        if !is_queued {
-            self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        }
-        is_queued
-    }
+    /// Runs the stream until it ends.
+    run: BoxFuture<'static, Result<(), String>>,
 }
 
 impl GrpcPeerStreams {
@@ -156,6 +123,22 @@ impl GrpcPeerStreams {
         peers.iter().filter(|(_, peer)| peer.address == address).map(|(node, _)| *node).collect()
     }
 
+    /// Forwards a publish on a link to this address, if one can take it now.
+    pub(super) fn try_publish(
+        &self,
+        address: &str,
+        request: &internal::ForwardBatchesRequest,
+    ) -> Option<PendingResponse> {
+        let peers = self.peers.read();
+        let senders = peers
+            .values()
+            .filter(|peer| peer.address == address)
+            .find_map(|peer| peer.slot.read().clone())?;
+        drop(peers);
+        let usable = senders.iter().filter(|sender| sender.is_direct);
+        usable.filter_map(|sender| sender.link.as_ref()).find_map(|link| link.try_publish(request))
+    }
+
     /// Returns this node's cluster id and node id; `None` during startup.
     pub(super) fn own_identity(&self) -> Option<(String, NodeId)> {
         let events = self.events.borrow().clone()?;
@@ -171,6 +154,7 @@ impl GrpcPeerStreams {
     fn start(&self, node: NodeId, address: String) -> Peer {
         let slot = QueueSlot::default();
         let connection = Connection {
+            tasks: self.tasks.clone(),
             dialer: self.dialer.clone(),
             stages: self.stages(),
             node,
@@ -219,6 +203,7 @@ impl PeerStreams for GrpcPeerStreams {
 
 /// The task that maintains the streams to one peer.
 struct Connection {
+    tasks: Tasks,
     dialer: Dialer,
     stages: Arc<PeerStages>,
     node: NodeId,
@@ -251,7 +236,7 @@ impl Connection {
             if was_connected && !route.is_replaced() {
                 events.broke(self.node);
             }
-            let why = outcome.map_or_else(|why| why, |()| "the peer closed the stream".to_owned());
+            let why = outcome.map_or_else(|why| why, |()| "the peer is stopping".to_owned());
             if was_connected {
                 grace = Duration::ZERO;
             }
@@ -275,46 +260,62 @@ impl Connection {
 
     /// Connects, and records the peer's TLS stage. Fails if either node cannot dial the other:
     /// Raft needs both directions, and one alone would make the peer appear alive.
-    async fn connect(&self, dialer: &Dialer) -> Result<Channel, String> {
-        let probed = dialer.probe(&self.address, Some(self.node)).await;
+    async fn connect(&self) -> Result<(Channel, PeerReport), String> {
+        let probed = self.dialer.probe(&self.address, Some(self.node)).await;
         let stage =
             probed.as_ref().map_or_else(ProbeError::stage, |(_, report)| Some(report.stage));
         self.stages.record(self.node, stage);
         match stage.and_then(|peer| self.dialer.stage().mismatch("this node", peer, "the peer")) {
             Some(why) => Err(why),
-            None => probed.map(|(channel, _)| channel).map_err(|error| error.to_string()),
+            None => probed.map_err(|error| error.to_string()),
         }
     }
 
-    /// Opens a stream on a new connection, and exchanges the handshake.
     async fn open(
         &self,
-        events: &dyn PeerEvents,
+        channel: Channel,
+        report: &PeerReport,
+        own_hello: internal::PeerHello,
         queued_bytes: &Arc<AtomicU64>,
     ) -> Result<OpenedStream, String> {
-        let (dialer, executor) = self.dialer.with_inline_executor();
-        let channel = self.connect(&dialer).await?;
-        let (queue, batches) = Queue::new(Arc::clone(queued_bytes));
-        let outbound = outbound(events.own_hello(self.node), batches, Arc::clone(&queue.bytes));
-        let handshake = async {
-            let inbound = grpc::open(channel, grpc::EXCHANGE, outbound, INTERNAL_MESSAGE_BYTES_MAX);
-            let mut inbound: Streaming<internal::ExchangeResponse> = inbound.await?;
-            let response = inbound.message().await?;
-            let hello = response.and_then(|response| response.hello);
-            let hello =
-                hello.ok_or_else(|| Status::unavailable("the peer sent no handshake response"))?;
-            Ok::<_, Status>((hello, inbound))
-        };
-        let result = tokio::time::timeout(HELLO_TIMEOUT, handshake).await;
-        let result = result.map_err(|_| "the handshake timed out".to_owned())?;
-        let (hello, inbound) = result.map_err(|status| status.message().to_owned())?;
-        if hello.node_id != self.node {
-            return Err(format!("a different node ({}) responded at this address", hello.node_id));
+        if report.accepts_links
+            && let Some(stream) = self.open_link(&own_hello, queued_bytes).await?
+        {
+            return Ok(stream);
         }
-        Ok(OpenedStream { sender: StreamSender { queue, executor }, hello, inbound })
+        open_call(channel, own_hello, queued_bytes).await
     }
 
-    /// Opens all streams, and runs them until one ends. Success is logged only after a logged error.
+    /// Opens a stream as a link, on a new connection. Returns `None` if the response is not a node's,
+    /// as when a proxy passes on only HTTP/2.
+    async fn open_link(
+        &self,
+        own_hello: &internal::PeerHello,
+        queued_bytes: &Arc<AtomicU64>,
+    ) -> Result<Option<OpenedStream>, String> {
+        let (queue, queued) = Queue::new(Arc::clone(queued_bytes));
+        let is_direct = self.dialer.routes().to(&self.address).relay().is_none();
+        let wire = self.dialer.open_guarded(&self.address, &[self.node]).await;
+        let wire = wire.map_err(|error| format_with_causes(&error))?;
+        let (link, hello) = match handshake(Link::open(wire, own_hello, queued)).await? {
+            Ok(opened) => opened,
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                return Err(error.to_string());
+            }
+            Err(error) => {
+                tracing::info!(node = self.node, %error, "cannot open a link to a peer; using gRPC");
+                return Ok(None);
+            }
+        };
+        let link = Arc::new(link);
+        let sender = StreamSender { queue, link: Some(Arc::clone(&link)), is_direct };
+        // A task for each link, so that large batches are written in parallel.
+        let task = AbortOnDropHandle::new(self.tasks.spawn(async move { link.run().await }));
+        let run = async { task.await? }.map_err(|error: io::Error| error.to_string()).boxed();
+        Ok(Some(OpenedStream { sender, hello, run }))
+    }
+
+    /// Opens all streams, and runs them until one fails or all end. Success is logged only after a logged error.
     async fn exchange(
         &self,
         events: &dyn PeerEvents,
@@ -322,15 +323,20 @@ impl Connection {
         logged_error: &mut Option<String>,
     ) -> Result<(), String> {
         let queued_bytes = Arc::default();
-        // One attempt is enough to find out that the peer is down.
-        let first = self.open(events, &queued_bytes).await?;
-        let others =
-            try_join_all((1..self.streams).map(|_| self.open(events, &queued_bytes))).await?;
+        let (channel, report) = self.connect().await?;
+        let mut streams = Vec::new();
+        for channel in std::iter::repeat_n(channel, self.streams) {
+            streams.push(self.open(channel, &report, events.own_hello(self.node), &queued_bytes));
+        }
         let (mut senders, mut ends) = (Vec::new(), Vec::new());
-        for OpenedStream { sender, hello, inbound } in std::iter::once(first).chain(others) {
+        for OpenedStream { sender, hello, run } in try_join_all(streams).await? {
+            if hello.node_id != self.node {
+                let other = hello.node_id;
+                return Err(format!("a different node ({other}) responded at this address"));
+            }
             events.hello_answered(&hello).map_err(|error| error.to_string())?;
             senders.push(sender);
-            ends.push(Box::pin(wait_for_end(inbound)));
+            ends.push(run);
         }
         *self.slot.write() = Some(senders.into());
         if logged_error.take().is_some() {
@@ -341,63 +347,42 @@ impl Connection {
             );
         }
         backoff.reset();
-        select_all(ends).await.0
+        try_join_all(ends).await.map(drop)
     }
 }
 
-async fn wait_for_end(mut inbound: Streaming<internal::ExchangeResponse>) -> Result<(), String> {
-    while inbound.message().await.map_err(|status| status.message().to_owned())?.is_some() {}
-    Ok(())
+/// Opens a stream as a gRPC call.
+async fn open_call(
+    channel: Channel,
+    own_hello: internal::PeerHello,
+    queued_bytes: &Arc<AtomicU64>,
+) -> Result<OpenedStream, String> {
+    let (queue, queued) = Queue::new(Arc::clone(queued_bytes));
+    let messages = stream::iter([Message::Hello(own_hello)]).chain(queued.map(Message::Batch));
+    let requests = messages.map(|message| internal::ExchangeRequest { message: Some(message) });
+    let open = async {
+        let inbound =
+            grpc::open(channel, grpc::EXCHANGE, requests.boxed(), INTERNAL_MESSAGE_BYTES_MAX);
+        let mut inbound: Streaming<internal::ExchangeResponse> = inbound.boxed().await?;
+        let hello = inbound.message().await?.and_then(|response| response.hello);
+        let hello =
+            hello.ok_or_else(|| Status::unavailable("the peer sent no handshake response"))?;
+        Ok((hello, inbound))
+    };
+    let describe = |status: Status| status.message().to_owned();
+    let (hello, mut inbound) = handshake(open).await?.map_err(describe)?;
+    let run = async move {
+        while inbound.message().await.map_err(describe)?.is_some() {}
+        Err("the peer closed the stream".to_owned())
+    };
+    Ok(OpenedStream {
+        sender: StreamSender { queue, link: None, is_direct: false },
+        hello,
+        run: run.boxed(),
+    })
 }
 
-/// Returns the outgoing stream: the hello, then the queued batches.
-fn outbound(
-    hello: internal::PeerHello,
-    batches: mpsc::Receiver<(u64, internal::PeerBatch)>,
-    bytes: Arc<AtomicU64>,
-) -> impl Stream<Item = internal::ExchangeRequest> + Unpin {
-    let state = (Some(hello), batches, bytes);
-    let messages = futures::stream::unfold(state, |(hello, mut batches, bytes)| async move {
-        let message = match hello {
-            Some(hello) => Message::Hello(hello),
-            None => {
-                let (taken, batch) = batches.recv().await?;
-                bytes.fetch_sub(taken, Ordering::Relaxed);
-                Message::Batch(batch)
-            }
-        };
-        let request = internal::ExchangeRequest { message: Some(message) };
-        Some((request, (None, batches, bytes)))
-    });
-    Box::pin(messages)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::rpc::peers::batches::tests::{batch, message};
-
-    #[tokio::test]
-    async fn full_queue_rejects_batches_until_drained() {
-        let (queue, batches) = Queue::new(Arc::default());
-        let mut pushed = 0_u64;
-        while queue.push(batch(vec![message(1, 4 << 20)])) {
-            pushed += 1;
-        }
-        assert_eq!(pushed, QUEUED_BYTES_MAX / (4 << 20) - 1);
-        let stream = outbound(internal::PeerHello::default(), batches, Arc::clone(&queue.bytes));
-        let mut stream = std::pin::pin!(stream);
-        for _ in 0..2 {
-            futures::StreamExt::next(&mut stream).await.unwrap();
-        }
-        assert!(queue.push(batch(vec![message(1, 4 << 20)])));
-        assert!(!queue.push(batch(vec![message(1, 4 << 20)])));
-    }
-
-    #[test]
-    fn many_small_batches_are_bounded_by_number() {
-        let (queue, _batches) = Queue::new(Arc::default());
-        let taken = (0..2 * QUEUED_BATCHES_MAX).filter(|_| queue.push(batch(Vec::new()))).count();
-        assert_eq!(taken, QUEUED_BATCHES_MAX);
-    }
+async fn handshake<T>(exchange: impl Future<Output = T>) -> Result<T, String> {
+    let outcome = tokio::time::timeout(HELLO_TIMEOUT, exchange).await;
+    outcome.map_err(|_| "the handshake timed out".to_owned())
 }

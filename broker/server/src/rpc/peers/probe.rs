@@ -27,6 +27,8 @@ const CLUSTER_LEVEL: &str = "highwater-cluster-feature-level";
 /// Present while authorization is on.
 const AUTH_ON: &str = "highwater-auth-on";
 const INSTANCE: &str = "highwater-instance";
+/// Present if the node accepts [links](super::link).
+const LINKS: &str = "highwater-links";
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -42,6 +44,7 @@ pub(super) struct PeerReport {
     pub(super) member: FoundingMember,
     /// A random number of the running broker, from version 0.5.0 on.
     pub(super) instance: Option<u64>,
+    pub(super) accepts_links: bool,
 }
 
 /// Why a node sent no report.
@@ -88,6 +91,7 @@ pub(super) fn insert_report(
     instance: u64,
 ) {
     metadata.insert(INSTANCE, instance.into());
+    metadata.insert(LINKS, MetadataValue::from_static("1"));
     metadata.insert(TLS_STAGE, MetadataValue::from_static(stage.name()));
     metadata.insert(CLUSTER_LEVEL, view.feature_level.into());
     if view.access.state() == AuthState::On {
@@ -144,6 +148,7 @@ impl Dialer {
             stage: header(TLS_STAGE).and_then(TlsStage::from_name).unwrap_or(implied),
             cluster_level: header(CLUSTER_LEVEL).and_then(|text| text.parse().ok()),
             is_auth_on: header(AUTH_ON).is_some(),
+            accepts_links: header(LINKS).is_some(),
             members: state.nodes,
             member: state.member.unwrap_or_default(),
             instance: header(INSTANCE).and_then(|text| text.parse().ok()),

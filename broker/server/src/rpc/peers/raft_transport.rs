@@ -1,37 +1,71 @@
-//! RaftTransportService: accepts streams from other nodes, performs the handshake and delivers
-//! their messages in order.
+//! Accepts streams of Raft traffic from other nodes: links, and calls of RaftTransportService.
 
 use std::sync::Arc;
 
 use highwater_transport::grpc;
+use highwater_transport::tasks::RepollOnce;
 use highwater_wire::internal;
 use highwater_wire::internal::exchange_request::Message;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::link;
+use super::nodes::batch_results;
 use super::sender::{Sender, check_node};
-use crate::cluster::NodeId;
 use crate::cluster::peer::PeerEvents;
-use crate::net::wait_until_set;
+use crate::cluster::{NodeId, removed_message};
+use crate::error::BrokerError;
+use crate::net::{Caller, InFlight, Socket, wait_until_set};
 use crate::rpc::calls::{Calls, ResponseStream};
 use crate::rpc::status;
 use crate::service::{Service, with_deferred_inputs};
 
-/// RaftTransportService of the internal listener.
+#[derive(Clone)]
 pub(in crate::rpc) struct RaftTransport {
     events: Arc<dyn PeerEvents>,
+    service: Arc<Service>,
+    /// Limits the publishes that other nodes forward.
+    in_flight: Arc<InFlight>,
     /// True once the broker closes its streams.
     closing: watch::Receiver<bool>,
 }
 
 impl RaftTransport {
-    pub(in crate::rpc) fn new(service: &Service, closing: watch::Receiver<bool>) -> Self {
-        Self { events: Arc::new(service.internals_for_node().node.clone()), closing }
+    pub(in crate::rpc) fn new(
+        service: Arc<Service>,
+        in_flight: Arc<InFlight>,
+        closing: watch::Receiver<bool>,
+    ) -> Self {
+        let events = Arc::new(service.internals_for_node().node.clone());
+        Self { events, service, in_flight, closing }
     }
 
     pub(in crate::rpc) fn register_methods(self, calls: &mut Calls) {
         let service = Arc::new(self);
         calls.stream(grpc::EXCHANGE, &service, Self::exchange);
+    }
+
+    /// Serves a connection if it is a link. Otherwise returns it with its input unread.
+    pub(in crate::rpc) async fn serve_if_link(
+        self,
+        caller: Caller,
+        mut socket: Socket,
+    ) -> Option<Socket> {
+        let mut closing = self.closing.clone();
+        tokio::select! {
+            is_link = socket.begins_with(link::PREFACE) => if !is_link { return Some(socket) },
+            () = wait_until_set(&mut closing) => return None,
+        }
+        let serve = async move {
+            let (listener, closing) = (LinkListener(self, caller), wait_until_set(&mut closing));
+            // The sender detects the end of the link, and notifies its Raft groups.
+            if let Err(error) = link::serve(Box::new(socket), &listener, closing).await {
+                tracing::debug!(%error, "a link from another node has failed");
+            }
+        };
+        // A batch that commits a publish of the same link wakes this task.
+        RepollOnce::new(with_deferred_inputs(serve)).await;
+        None
     }
 
     async fn exchange(
@@ -64,7 +98,33 @@ impl RaftTransport {
     }
 }
 
-/// One stream from another node.
+struct LinkListener(RaftTransport, Caller);
+
+impl link::Listener for LinkListener {
+    fn accept(&self, hello: &internal::PeerHello) -> Result<internal::PeerHello, String> {
+        let Self(transport, caller) = self;
+        check_node(caller.node, hello.node_id)?;
+        transport.events.hello(hello).map_err(|error| error.to_string())
+    }
+
+    fn deliver(&self, from: NodeId, batch: internal::PeerBatch) {
+        self.0.events.deliver(from, batch);
+    }
+
+    fn publish(&self, from: NodeId, bundle: internal::ForwardBatchesRequest) -> link::Call<'_> {
+        let RaftTransport { service, in_flight, .. } = &self.0;
+        Box::pin(async move {
+            // The link may be older than the removal.
+            if service.internals_for_node().node.shared_view().removed_nodes.contains(&from) {
+                let reject = |_| Err(BrokerError::NotReady { why: removed_message(from) });
+                return batch_results(bundle.requests.iter().map(reject).collect());
+            }
+            batch_results(service.produce().produce_bundle_for_node(in_flight, bundle).await)
+        })
+    }
+}
+
+/// One gRPC stream from another node.
 struct Receiver {
     inbound: Streaming<internal::ExchangeRequest>,
     from: NodeId,

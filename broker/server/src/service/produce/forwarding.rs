@@ -213,6 +213,10 @@ impl ProduceService {
             Err(BrokerError::NotLeader { leader: Some(id) }) if id != self.node.id() => id,
             Err(error) => return Err(error.into()),
         };
+        if self.node.feature_level() >= FORWARD_BATCHES_LEVEL {
+            let results = self.forward_bundle(dispatch, leader, slice::from_ref(&request)).await;
+            return results.into_iter().next().unwrap_or_else(|| Err(missing_result()));
+        }
         let address = self.node.internal_address_of(leader)?;
         let call = match dispatch.required {
             Some(RequestConditions { conditions, topic_id }) => {
@@ -278,7 +282,7 @@ impl ProduceService {
     }
 
     /// Appends batches that another node has authorized and forwarded together. Returns their
-    /// results in order.
+    /// results in order. Call it with deferred inputs, so that they share a sync.
     pub(crate) async fn produce_bundle_for_node(
         &self,
         in_flight: &InFlight,
@@ -297,7 +301,7 @@ impl ProduceService {
                 self.produce_if_for_node(in_flight, request).await
             });
         }
-        with_deferred_inputs(join_all(appends)).await
+        join_all(appends).await
     }
 }
 

@@ -21,7 +21,7 @@ const DIRECTORIES: &[(&str, &str)] = &[
         "service",
         "mirrors queues schedules schemas tiering transactions groups cluster replica access budget config error findings metrics net traces",
     ),
-    ("mirrors", "cluster replica budget error metrics"),
+    ("mirrors", "cluster replica budget error findings metrics"),
     ("queues", "relay coordinator cluster replica time budget error metrics"),
     ("schedules", "relay coordinator cluster replica error metrics"),
     ("schemas", "coordinator cluster replica error metrics"),

@@ -1,5 +1,5 @@
 //! Hashes the contents of a publish request, to distinguish a retry from another use of its
-//! idempotency key (ADR 68). Fingerprints are stored, so their input must never change.
+//! idempotency key (ADR 48). Fingerprints are stored, so their input must never change.
 
 use bytes::Buf;
 use highwater_wire::v1;

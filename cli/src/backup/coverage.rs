@@ -1,5 +1,5 @@
 //! Whether a run has everything of its cluster, and whether it makes an earlier run unnecessary
-//! (ADR 104).
+//! (ADR 25).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

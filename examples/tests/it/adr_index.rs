@@ -1,68 +1,43 @@
-//! Generates the index of the ADRs from their titles and status paragraphs, and checks that an ADR
-//! names the later ones that replace it.
+//! Generates the index of the ADRs from their titles.
 
-use crate::architecture::{File, assert_no_problems, files, root};
+use crate::architecture::{File, files, root};
 
 const INDEX: &str = "docs/adr/README.md";
 const COMMAND: &str = "HIGHWATER_WRITE_DOCS=1 cargo test -p highwater-examples --test it adr_index";
 const INTRODUCTION: &str = "\
 # Architecture decision records
 
-Each record (ADR) explains one decision as of its date. Its measurements are the evidence for that
-decision; [Performance](../reference/performance.md) has the current figures. If a later ADR has
-replaced a part of it, its status says which part. To add one, see
+Each record (ADR) explains one decision as it stands today, and a change of the design edits its
+ADR. A record's measurements are the evidence for its decision;
+[Performance](../reference/performance.md) has the current figures. Missing numbers belong to
+records that were merged into others, and are not reused. To add or change a record, see
 [Record a decision](../../CONTRIBUTING.md#record-a-decision).
 
-| ADR | decision | status |
-| ---: | --- | --- |
+| ADR | decision |
+| ---: | --- |
 ";
-
-/// How a sentence begins in the status of a later ADR, and in that of the ADR which it replaces.
-const RELATIONS: [(&str, &str); 2] =
-    [("Supersedes", "Superseded by"), ("Amends", "Partly superseded by")];
 
 struct Adr {
     number: u32,
     file_name: String,
     title: String,
-    /// The status paragraph, on one line.
-    status: String,
 }
 
 impl Adr {
     fn parse(file: &File) -> Option<Self> {
         let file_name = file.path.rsplit('/').next()?;
-        let mut paragraphs = file.text.split("\n\n");
-        let (number, title) = paragraphs.next()?.strip_prefix("# ")?.split_once(". ")?;
+        let (number, title) = file.text.lines().next()?.strip_prefix("# ")?.split_once(". ")?;
         let number: u32 = number.parse().ok()?;
-        let status = paragraphs.next()?.strip_prefix("**Status:** ")?;
         file_name.starts_with(&format!("{number:04}-")).then(|| Self {
             number,
             file_name: file_name.to_owned(),
             title: title.to_owned(),
-            status: status.replace('\n', " "),
         })
     }
 
-    /// Returns the ADRs that the status links to, in sentences that begin with `opening`.
-    fn related(&self, opening: &str) -> Vec<u32> {
-        self.status
-            .split(". ")
-            .filter(|sentence| sentence.starts_with(opening))
-            .flat_map(|sentence| sentence.split("[ADR ").skip(1))
-            .filter_map(|link| link.split_once(']')?.0.parse().ok())
-            .collect()
-    }
-
     fn index_row(&self) -> String {
-        let replaced = RELATIONS.iter().find_map(|(_, opening)| {
-            let successors: Vec<_> = self.related(opening).iter().map(u32::to_string).collect();
-            (!successors.is_empty())
-                .then(|| format!("**{} {}**", opening.to_lowercase(), successors.join(", ")))
-        });
-        let status = replaced.as_deref().or(self.status.split([',', '.']).next());
-        let Self { number, title, file_name, .. } = self;
-        format!("| {number} | [{title}]({file_name}) | {} |\n", status.unwrap_or_default())
+        let Self { number, title, file_name } = self;
+        format!("| {number} | [{title}]({file_name}) |\n")
     }
 }
 
@@ -70,9 +45,10 @@ fn read_adrs() -> Vec<Adr> {
     let mut adrs = Vec::new();
     for file in files(&[".md"]) {
         if file.path.starts_with("docs/adr/") && file.path != INDEX {
-            adrs.push(Adr::parse(&file).unwrap_or_else(|| {
-                panic!("{} must begin with '# NUMBER. TITLE' and '**Status:** ...'", file.path)
-            }));
+            adrs.push(
+                Adr::parse(&file)
+                    .unwrap_or_else(|| panic!("{} must begin with '# NUMBER. TITLE'", file.path)),
+            );
         }
     }
     adrs.sort_by_key(|adr| adr.number);
@@ -80,25 +56,6 @@ fn read_adrs() -> Vec<Adr> {
         assert_ne!(pair[0].number, pair[1].number, "two ADRs have the same number");
     }
     adrs
-}
-
-/// Reports the ADRs whose status does not name a later ADR that replaces all or part of them.
-fn missing_successors(adrs: &[Adr]) -> Vec<String> {
-    let mut problems = Vec::new();
-    for later in adrs {
-        for (replaces, replaced_by) in RELATIONS {
-            for number in later.related(replaces) {
-                let earlier = adrs.iter().find(|adr| adr.number == number);
-                if !earlier.is_some_and(|adr| adr.related(replaced_by).contains(&later.number)) {
-                    problems.push(format!(
-                        "the status of ADR {number} needs '{replaced_by} [ADR {}]({}), which ...'",
-                        later.number, later.file_name
-                    ));
-                }
-            }
-        }
-    }
-    problems
 }
 
 #[test]
@@ -111,40 +68,4 @@ fn committed_index_is_current() {
     }
     let committed = std::fs::read_to_string(&path).expect("the index can be read");
     assert!(committed == index, "{INDEX} is out of date; run {COMMAND}");
-}
-
-#[test]
-fn replaced_adrs_name_their_successors() {
-    assert_no_problems(missing_successors(&read_adrs()));
-}
-
-fn example(number: u32, relations: &str) -> Adr {
-    let text =
-        format!("# {number}. Title\n\n**Status:** accepted, 2026-01-01. {relations}\n\nText");
-    Adr::parse(&File { path: format!("{number:04}-a.md"), text }).expect("a valid ADR")
-}
-
-#[test]
-fn index_marks_only_replaced_adrs() {
-    for (relations, status) in [
-        ("Amends [ADR 1](a.md). Extended by [ADR 3](c.md).", "accepted"),
-        (
-            "Partly superseded by [ADR 3](c.md).\nPartly superseded by [ADR\n4](d.md).",
-            "**partly superseded by 3, 4**",
-        ),
-        ("Partly superseded by [ADR 3](c.md). Superseded by [ADR 4](d.md).", "**superseded by 4**"),
-    ] {
-        let expected = format!("| 2 | [Title](0002-a.md) | {status} |\n");
-        assert_eq!(example(2, relations).index_row(), expected);
-    }
-}
-
-#[test]
-fn unnamed_successor_is_reported() {
-    let count =
-        |earlier, later| missing_successors(&[example(1, earlier), example(2, later)]).len();
-    assert_eq!(count("", "Amends [ADR 1](a.md)."), 1);
-    assert_eq!(count("Partly superseded by [ADR 2](b.md).", "Supersedes [ADR 1](a.md)."), 1);
-    assert_eq!(count("Partly superseded by [ADR 2](b.md).", "Amends [ADR 1](a.md)."), 0);
-    assert_eq!(count("", "Extends [ADR 1](a.md)."), 0);
 }

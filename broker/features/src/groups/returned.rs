@@ -1,4 +1,4 @@
-//! Records which dead letters of a partition were returned, in a committed offset (ADR 39).
+//! Records which dead letters of a partition were returned, in a committed offset (ADR 67).
 //!
 //! The offset is that of the first waiting letter, so any consumer can continue from it. Letters
 //! that were returned out of order are listed in the offset's metadata: `returned 12 3+2` means

@@ -1,7 +1,7 @@
 //! Mirrors: continuous copies of another cluster's topics, at the same offsets.
 //!
 //! Each partition's leader copies its records ([`copy`]). On the metadata leader, a [`Controller`]
-//! copies everything else in rounds (ADR 91). It reaches the two clusters through the traits in
+//! copies everything else in rounds (ADR 105). It reaches the two clusters through the traits in
 //! [`source`] and [`target`], and has no timer or task, so the simulator runs it unchanged.
 //!
 //! - **M1.** Until it stops, a partition is a prefix of the source's committed records, apart from

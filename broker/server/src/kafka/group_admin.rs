@@ -13,7 +13,7 @@ use crate::groups::{DescribedGroup, GroupStatus, GroupSummary, GroupType};
 
 /// The group type and the protocol type of a share group.
 const SHARE: &str = "share";
-/// A state that Kafka does not have. A mirror requests it to list the native queues (ADR 91).
+/// A state that Kafka does not have. A mirror requests it to list the native queues (ADR 105).
 pub(super) const QUEUE_STATE: &str = "HighwaterQueue";
 
 /// Returns Kafka's name for a group state.

@@ -1,5 +1,5 @@
 //! `syncfs`, with the additions that make it as reliable as an `fdatasync` of every file
-//! (docs/adr/0060-syncfs-and-the-write-cache.md).
+//! (docs/adr/0001-group-sync-and-appends.md).
 
 use std::fs::{self, File};
 use std::io;

@@ -1,4 +1,4 @@
-//! Opens a node's two journals, and detects that one was lost or is stale (ADR 98), or that
+//! Opens a node's two journals, and detects that one was lost or is stale, or that
 //! segments were away during its replay (ADR 107).
 //!
 //! Both are created before the first replica, so a replica proves that they existed. A start first

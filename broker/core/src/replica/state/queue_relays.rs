@@ -1,5 +1,5 @@
 //! The producer IDs of the relays that copy queues' dead letters. Each names its queue, so that a
-//! target can forget the relays of deleted queues with a `RetireRelays` entry (ADR 68).
+//! target can forget the relays of deleted queues with a `RetireRelays` entry (ADR 49).
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Decides whether the source's log still contains a copy's last records (ADR 106).
+//! Decides whether the source's log still contains a copy's last records (ADR 90).
 //!
 //! A source that is rolled back keeps its topic IDs and can repeat its leader epochs, so only the
 //! records show the difference. A record that one log lacks does not: compaction may have removed it.

@@ -1,4 +1,4 @@
-//! Decides what the end of a worker's stream or session costs its messages (ADR 111).
+//! Decides what the end of a worker's stream or session costs its messages (ADR 128).
 //!
 //! A crashed worker and a broken connection look alike. But a message can only crash the worker that
 //! holds it, so streams of several workers that break together indicate an *outage*, such as a load

@@ -1,5 +1,5 @@
 //! Keeps the offsets that are not messages out of a queue's deliveries and counts: events that do
-//! not match its filter, transaction markers and aborted records (ADR 86). An event that matches a
+//! not match its filter, transaction markers and aborted records. An event that matches a
 //! kept filter is a message too (ADR 99).
 //!
 //! The machine cannot read the log, so [`Queue::survey_request`] names what to read, and

@@ -1,4 +1,4 @@
-//! Reports across all features: what needs attention, and what a change would destroy (ADR 79).
+//! Reports across all features: what needs attention, and what a change would destroy (ADR 132).
 //!
 //! Every protocol shows these results as they are. A part of the cluster that does not respond
 //! marks a result as incomplete, and does not fail it: both reports matter most during an outage.

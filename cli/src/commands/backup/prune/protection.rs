@@ -1,4 +1,4 @@
-//! Keeps the runs that no later run supersedes, whatever their number and age (ADR 104).
+//! Keeps the runs that no later run supersedes, whatever their number and age (ADR 25).
 
 use std::collections::BTreeMap;
 use std::fmt;

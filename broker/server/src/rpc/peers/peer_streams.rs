@@ -14,14 +14,14 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all};
-use futures::{FutureExt, StreamExt, TryFutureExt, stream};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use highwater_transport::grpc;
 use highwater_wire::internal;
 use highwater_wire::internal::exchange_request::Message;
 use parking_lot::RwLock;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
-use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
@@ -76,8 +76,6 @@ type QueueSlot = Arc<RwLock<Option<Arc<[StreamSender]>>>>;
 struct StreamSender {
     queue: Queue,
     link: Option<Arc<Link>>,
-    /// A relayed stream is dropped as soon as the direct route works, with any calls in flight.
-    is_direct: bool,
 }
 
 impl StreamSender {
@@ -135,8 +133,7 @@ impl GrpcPeerStreams {
             .filter(|peer| peer.address == address)
             .find_map(|peer| peer.slot.read().clone())?;
         drop(peers);
-        let usable = senders.iter().filter(|sender| sender.is_direct);
-        usable.filter_map(|sender| sender.link.as_ref()).find_map(|link| link.try_publish(request))
+        senders.iter().find_map(|sender| sender.link.as_ref()?.try_publish(request))
     }
 
     /// Returns this node's cluster id and node id; `None` during startup.
@@ -294,7 +291,6 @@ impl Connection {
         queued_bytes: &Arc<AtomicU64>,
     ) -> Result<Option<OpenedStream>, String> {
         let (queue, queued) = Queue::new(Arc::clone(queued_bytes));
-        let is_direct = self.dialer.routes().to(&self.address).relay().is_none();
         let wire = self.dialer.open_guarded(&self.address, &[self.node]).await;
         let wire = wire.map_err(|error| format_with_causes(&error))?;
         let (link, hello) = match handshake(Link::open(wire, own_hello, queued)).await? {
@@ -308,14 +304,21 @@ impl Connection {
             }
         };
         let link = Arc::new(link);
-        let sender = StreamSender { queue, link: Some(Arc::clone(&link)), is_direct };
-        // A task for each link, so that large batches are written in parallel.
-        let task = AbortOnDropHandle::new(self.tasks.spawn(async move { link.run().await }));
-        let run = async { task.await? }.map_err(|error: io::Error| error.to_string()).boxed();
+        let sender = StreamSender { queue, link: Some(Arc::clone(&link)) };
+        // The task outlives the stream, so that the publishes in flight get their responses when
+        // this node stops or changes its route.
+        let (in_use, closing) = oneshot::channel::<()>();
+        let task = self.tasks.spawn(async move { link.run(closing).await });
+        let run = async move {
+            let _in_use = in_use;
+            task.await?
+        };
+        let run = run.map_err(|error: io::Error| error.to_string()).boxed();
         Ok(Some(OpenedStream { sender, hello, run }))
     }
 
-    /// Opens all streams, and runs them until one fails or all end. Success is logged only after a logged error.
+    /// Opens all streams, and runs them until one fails or all end. Success is logged only after
+    /// a logged error.
     async fn exchange(
         &self,
         events: &dyn PeerEvents,
@@ -328,7 +331,7 @@ impl Connection {
         for channel in std::iter::repeat_n(channel, self.streams) {
             streams.push(self.open(channel, &report, events.own_hello(self.node), &queued_bytes));
         }
-        let (mut senders, mut ends) = (Vec::new(), Vec::new());
+        let (mut senders, ends) = (Vec::new(), FuturesUnordered::new());
         for OpenedStream { sender, hello, run } in try_join_all(streams).await? {
             if hello.node_id != self.node {
                 let other = hello.node_id;
@@ -347,7 +350,7 @@ impl Connection {
             );
         }
         backoff.reset();
-        try_join_all(ends).await.map(drop)
+        ends.try_collect().await
     }
 }
 
@@ -375,11 +378,7 @@ async fn open_call(
         while inbound.message().await.map_err(describe)?.is_some() {}
         Err("the peer closed the stream".to_owned())
     };
-    Ok(OpenedStream {
-        sender: StreamSender { queue, link: None, is_direct: false },
-        hello,
-        run: run.boxed(),
-    })
+    Ok(OpenedStream { sender: StreamSender { queue, link: None }, hello, run: run.boxed() })
 }
 
 async fn handshake<T>(exchange: impl Future<Output = T>) -> Result<T, String> {

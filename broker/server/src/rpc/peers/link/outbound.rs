@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::task::{Context, Poll, Waker, ready};
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use highwater_wire::internal::{
     ForwardBatchesRequest, ForwardBatchesResponse, PeerBatch, PeerHello,
 };
@@ -41,7 +42,7 @@ struct State {
     /// The calls without a response, by ID. Abandoned ones stay, because the peer counts them too.
     calls: BTreeMap<u64, oneshot::Sender<ForwardBatchesResponse>>,
     last_call_id: u64,
-    is_peer_closing: bool,
+    is_closing: bool,
 }
 
 impl Link {
@@ -58,8 +59,8 @@ impl Link {
         let HelloResponse { hello, rejection } = framed.receive(HELLO_BYTES_MAX).await?;
         let hello =
             hello.ok_or_else(|| io::Error::new(io::ErrorKind::PermissionDenied, rejection))?;
-        let (idle_task, calls, last_call_id, is_peer_closing) = Default::default();
-        let state = State { framed, queued, idle_task, calls, last_call_id, is_peer_closing };
+        let (idle_task, calls, last_call_id, is_closing) = Default::default();
+        let state = State { framed, queued, idle_task, calls, last_call_id, is_closing };
         Ok((Self(Mutex::new(state)), hello))
     }
 
@@ -77,7 +78,7 @@ impl Link {
         request: &ForwardBatchesRequest,
     ) -> Option<PendingResponse> {
         let state = self.lock_if_idle(request.encoded_len() as u64);
-        let mut state = state.filter(|it| it.calls.len() < CALLS_MAX && !it.is_peer_closing)?;
+        let mut state = state.filter(|it| it.calls.len() < CALLS_MAX)?;
         state.last_call_id += 1;
         let (call_id, (responder, response)) = (state.last_call_id, oneshot::channel());
         state.calls.insert(call_id, responder);
@@ -90,9 +91,16 @@ impl Link {
         state.filter(|state| state.idle_task.is_some() && state.queued.is_empty())
     }
 
-    /// Runs the link until it fails, or until its peer is stopping and has responded to every call.
-    pub(in crate::rpc::peers) async fn run(&self) -> io::Result<()> {
-        let ended = poll_fn(|context| self.0.lock().poll(context)).await;
+    /// Runs the link until it fails. Once `closing` completes or the peer is stopping, the link takes
+    /// nothing more, and ends when no caller waits for a response.
+    pub(in crate::rpc::peers) async fn run(&self, closing: impl Future) -> io::Result<()> {
+        let mut closing = pin!(closing.fuse());
+        let ended = poll_fn(|context| {
+            let mut state = self.0.lock();
+            state.is_closing |= closing.poll_unpin(context).is_ready();
+            state.poll(context)
+        });
+        let ended = ended.await;
         let mut state = self.0.lock();
         (state.idle_task, state.calls) = (None, BTreeMap::new());
         ended
@@ -121,16 +129,19 @@ impl State {
             if let Some((responder, published)) = self.calls.remove(&call_id).zip(published) {
                 _ = responder.send(published);
             }
-            self.is_peer_closing |= is_closing;
-            if self.is_peer_closing && self.calls.is_empty() {
-                return Poll::Ready(Ok(()));
-            }
+            self.is_closing |= is_closing;
+        }
+        if self.is_closing && self.calls.values_mut().all(|it| it.poll_closed(context).is_ready()) {
+            return Poll::Ready(Ok(()));
         }
         while self.framed.poll_keepalive(context)?.is_ready() {
             self.framed.push(&Request::default());
         }
         loop {
             ready!(self.framed.poll_flush(context))?;
+            if self.is_closing {
+                return Poll::Pending;
+            }
             let mut bytes = 0;
             while bytes < SMALL_BYTES_MAX
                 && let Poll::Ready(Some(batch)) = self.queued.poll_next_unpin(context)

@@ -1,5 +1,6 @@
 //! Both ends of a link, over an in-memory connection.
 
+use std::future::{pending, ready};
 use std::io;
 use std::sync::Arc;
 
@@ -95,7 +96,7 @@ async fn batches_arrive_in_order_whoever_writes_them_and_however_they_are_split(
         };
         tokio::select! {
             () = exchange => {}
-            ended = link.run() => panic!("{ended:?}"),
+            ended = link.run(pending::<()>()) => panic!("{ended:?}"),
             ended = listener => panic!("{ended:?}"),
         }
     }
@@ -124,9 +125,23 @@ async fn calls_are_limited_and_a_stopping_node_responds_to_all_that_it_was_sent(
         }
     };
     tokio::select! {
-        (ended, ()) = futures::future::join(link.run(), calls) => ended.unwrap(),
+        (ended, ()) = futures::future::join(link.run(pending::<()>()), calls) => ended.unwrap(),
         ended = listener => panic!("{ended:?}"),
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn closing_link_waits_only_for_the_calls_that_are_still_awaited() {
+    let Ends { link, queue: _queue, listener, .. } = connect(1 << 20).await;
+    assert!(link.run(pending::<()>()).now_or_never().is_none());
+    let awaited = link.try_publish(&publish(10)).unwrap();
+    // Its response would take longer than the test waits.
+    drop(link.try_publish(&publish(5_000)).unwrap());
+    tokio::select! {
+        ended = link.run(ready(())) => ended.unwrap(),
+        ended = tokio::time::timeout(Duration::from_secs(1), listener) => panic!("{ended:?}"),
+    }
+    assert_eq!(awaited.await.unwrap().results.len(), 10);
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,21 +149,21 @@ async fn idle_link_stays_open_and_each_end_notices_that_the_other_is_silent() {
     let Ends { link, queue: _queue, mut listener, mut delivered, .. } = connect(1 << 10).await;
     tokio::select! {
         () = tokio::time::sleep(KEEPALIVE_INTERVAL * SILENT_INTERVALS_MAX * 5) => {}
-        ended = link.run() => panic!("{ended:?}"),
+        ended = link.run(pending::<()>()) => panic!("{ended:?}"),
         ended = &mut listener => panic!("{ended:?}"),
     }
     assert!(delivered.try_recv().is_err(), "a keepalive is no sign that the node works");
-    assert_eq!(link.run().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    assert_eq!(link.run(pending::<()>()).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     assert_eq!(listener.await.unwrap_err().kind(), io::ErrorKind::TimedOut);
 }
 
 #[tokio::test]
 async fn link_and_its_calls_fail_when_the_peer_exits() {
     let Ends { link, queue: _queue, listener, .. } = connect(1 << 10).await;
-    assert!(link.run().now_or_never().is_none());
+    assert!(link.run(pending::<()>()).now_or_never().is_none());
     let response = link.try_publish(&publish(1)).unwrap();
     drop(listener);
-    link.run().await.unwrap_err();
+    link.run(pending::<()>()).await.unwrap_err();
     response.await.unwrap_err();
     assert!(link.try_publish(&publish(1)).is_none());
 }

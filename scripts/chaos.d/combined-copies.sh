@@ -1,6 +1,13 @@
 # shellcheck shell=bash
 # Steps of the combined workload in which the object store meets a copy of the cluster, or is a
 # partition's only copy. Sourced by combined-load.sh, never run.
+#
+# - copy_cluster: a copy of all data directories starts as staging, with the same bucket. Staging
+#   must report that it does not own the prefix, and production's `remote check` must pass.
+# - copy_starts_first: staging uploads while production is down. Production must report that, still
+#   serve every order, and upload again after `remote take-over`.
+# - recover_tiered: a tiered topic loses its only replicas. `cluster recover` must continue after
+#   the uploaded events, and print the true end offsets.
 
 # Runs a command with staging in the place of the cluster. Its client runs behind staging's
 # firewall, because the copied metadata has production's addresses at first.

@@ -2,6 +2,16 @@
 # Steps of the combined workload that switch a mirror. Sourced by combined-load.sh, never run.
 #
 # combined/mirrors.py runs `verify`, `promote` and `failover`, and checks what they report.
+#
+# - fail_over: the cluster is lost under load. Everything acknowledged before the recovery point
+#   must be at its offset on the standby, except pending schedules. Only orders after the copied
+#   offsets may be billed again, and none may be skipped.
+# - switch_over: the standby is promoted after the clients have stopped. Its logs and waiting dead
+#   letters must equal the cluster's.
+# - migrate: the cluster mirrors a single node. One topic's name is taken, one is promoted and then
+#   receives more events at the source, and one is failed over without its last events.
+# - roll_back_source: that node returns to a snapshot. No copy may mix the two histories, health and
+#   an alert must report the mirror, and only an unchanged topic may be promoted.
 
 # --- a standby takes over from the cluster
 

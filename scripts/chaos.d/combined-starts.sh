@@ -3,6 +3,9 @@
 # combined-load.sh, never run.
 #
 # Each fault hits all nodes, because one node's loss would be repaired from the others.
+#
+# In read_errors and no_permission, each node must meet each injected error. A normal start must
+# then find every event.
 
 burst_events=640
 

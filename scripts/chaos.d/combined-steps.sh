@@ -3,6 +3,17 @@
 #
 # To add one, write a function and list it here. It starts on a healthy cluster under load, and
 # leaves one that can become healthy again.
+#
+# What the less obvious steps require:
+# - upgrade: the cluster is upgraded, rolled back, upgraded again and finalized. The balancing mode
+#   must not change.
+# - restore: only what was acknowledged after the backup started may be missing, and only queues'
+#   events and schedules may repeat.
+# - change_filter: a queue gets three filters in turn. Its events wait until the next quiet point,
+#   so they also meet the round's other steps.
+# - fill_disk: health and an alert must name the node, and all clients must make progress.
+# - clock_behind, clock_ahead, start_ahead: health and an alert must name the node, and an open
+#   transaction must survive.
 
 operations=(back_up restore fail_over grow shrink change_settings change_permissions evolve_schema
     add_partitions kill_workers fill_disk clock_behind clock_ahead start_ahead store_down store_hangs

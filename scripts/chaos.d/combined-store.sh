@@ -3,6 +3,9 @@
 #
 # MinIO listens on the machine's loopback, and each node has a relay to it on its own. So a leader
 # that is cut off from its peers can still upload and sweep.
+#
+# In store_down and store_hangs, all producers must make progress. A read of remote events may fail,
+# but must not skip any or be out of range.
 
 source "$root/scripts/object-storage/minio.sh"
 

@@ -2,6 +2,13 @@
 # Steps for a cluster in three racks that balances itself. Sourced by scripts/chaos, never run.
 #
 # In none of them does the operator move a replica.
+#
+# Replicas also move during the other steps, because the planner runs every 2 s.
+# - lose_rack: health must report the rack, and none of its nodes may be replaced. A topic that is
+#   created meanwhile must spread over the racks once the nodes return.
+# - replace_node: a dead node must be replaced, and a new node must get replicas.
+# - drain: a drained node must lead nothing, keep its replicas while it is stopped, and lead again
+#   after `--undo`.
 
 rack_operations=(lose_rack replace_node drain)
 racks=(a b c)

@@ -1,4 +1,7 @@
-"""Copies of a few events at each quiet point, made from exported JSON and from CSV."""
+"""Copies of a few events at each quiet point, made from exported JSON and from CSV.
+
+Each copy must keep its key, value, headers and timestamp, also in later rounds.
+"""
 
 import json
 from collections.abc import Iterable, Mapping

@@ -1,4 +1,7 @@
-"""A second queue of the shipments, whose HTTP worker holds each job through faults without extending its lock."""
+"""A second queue of the shipments, whose HTTP worker holds each job through faults without extending its lock.
+
+No event may be delivered again during its lock, and no receipt may become stale.
+"""
 
 import time
 from collections.abc import Callable, Iterable, Mapping

@@ -1,4 +1,8 @@
-"""A queue whose filter changes while jobs wait. They are handled only at the next quiet point."""
+"""A queue whose filter changes while jobs wait. They are handled only at the next quiet point.
+
+Each event that matched when it was published must be delivered, and none that has matched no filter
+since.
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 

@@ -1,4 +1,8 @@
-"""Scheduled events: reminders due within seconds, renewals that are never due, and recurring ticks."""
+"""Scheduled events: reminders due within seconds, renewals that are never due, and recurring ticks.
+
+A reminder must be published once. No renewal may be published, and exactly the latest ones must be
+pending. No occurrence of a tick may be skipped, repeated or lost.
+"""
 
 import json
 import math

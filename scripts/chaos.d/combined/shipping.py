@@ -1,4 +1,8 @@
-"""A keyed queue of shipments. A Rust worker competes with an HTTP worker that also retries and rejects."""
+"""A keyed queue of shipments. A Rust worker competes with an HTTP worker that also retries and rejects.
+
+Each shipment must be handled, in its key's order unless it was rejected. No redrive may repeat a
+finished one, also after a restore.
+"""
 
 import time
 from collections import defaultdict

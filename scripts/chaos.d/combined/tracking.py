@@ -1,4 +1,15 @@
-"""A service that has only generated stubs of `PubSubService`, and the address of a TCP proxy."""
+"""A service that has only generated stubs of `PubSubService`, and the address of a TCP proxy.
+
+- The publisher repeats each request with its idempotency key. Each acknowledged event must be
+  stored once, in its key's order, and a repetition must return the same positions.
+- Three instances share an ordered queue. Each event must be handled after its key's earlier ones,
+  and never be delivered once it is finished. Each confirmed rejection has one dead letter.
+- An unnamed stream must receive each event once and in order. After a restore or a failover, its
+  old cursor must be rejected, or continue without an unreported gap.
+
+Every error must be UNAVAILABLE or the client's own DEADLINE_EXCEEDED, except in a round with an
+upgrade or a full disk.
+"""
 
 import logging
 import threading

@@ -223,7 +223,13 @@ impl Dialer {
 
     /// Whether the listener at `address` follows the TLS handshake with an alert.
     pub(super) async fn is_certificate_rejected(&self, address: &str) -> bool {
-        let first_byte = async { self.open(address, &[]).await?.read_u8().await };
+        let first_byte = async {
+            let mut wire = self.open(address, &[]).await?;
+            // A listener that accepts the certificate is silent until it knows the protocol. One that
+            // rejects it may have closed the connection, which leaves its alert to be read.
+            _ = wire.write_all(HTTP2_PREFACE).await;
+            wire.read_u8().await
+        };
         let outcome = tokio::time::timeout(CONNECT_TIMEOUT, first_byte).await;
         matches!(outcome, Ok(Err(error)) if tls_error(&error).is_some())
     }

@@ -20,8 +20,7 @@ use crate::net::InFlight;
 use crate::rpc::calls::Calls;
 use crate::rpc::listener_context::ListenerContext;
 use crate::rpc::status;
-use crate::service::with_deferred_inputs;
-use crate::service::{DescribeFor, run_blocking};
+use crate::service::{DescribeFor, run_blocking, with_deferred_inputs};
 
 /// NodeService of the internal listener.
 pub(in crate::rpc) struct NodeService {

@@ -342,10 +342,10 @@ impl PeerCalls for GrpcPeerCalls {
         request: internal::ForwardBatchesRequest,
     ) -> Result<internal::ForwardBatchesResponse, PeerError> {
         let wait = produce_timeout(request.requests.first().map_or(0, |it| it.timeout_ms));
-        let Some(response) = self.streams.try_publish(address, &request) else {
+        let deadline = CALL_TIMEOUT.saturating_add(wait);
+        let Some(response) = self.streams.try_publish(address, &request, deadline) else {
             return self.call_leader(address, node_methods::FORWARD_BATCHES, request, wait).await;
         };
-        let deadline = CALL_TIMEOUT.saturating_add(wait);
         let why = match tokio::time::timeout(deadline, response).await {
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(_)) => "the link has ended".to_owned(),

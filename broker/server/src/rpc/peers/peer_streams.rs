@@ -126,6 +126,7 @@ impl GrpcPeerStreams {
         &self,
         address: &str,
         request: &internal::ForwardBatchesRequest,
+        timeout: Duration,
     ) -> Option<PendingResponse> {
         let peers = self.peers.read();
         let senders = peers
@@ -133,7 +134,7 @@ impl GrpcPeerStreams {
             .filter(|peer| peer.address == address)
             .find_map(|peer| peer.slot.read().clone())?;
         drop(peers);
-        senders.iter().find_map(|sender| sender.link.as_ref()?.try_publish(request))
+        senders.iter().find_map(|sender| sender.link.as_ref()?.try_publish(request, timeout))
     }
 
     /// Returns this node's cluster id and node id; `None` during startup.

@@ -68,6 +68,16 @@ impl RaftTransport {
         None
     }
 
+    /// Returns this node's hello, unless it rejects the peer's.
+    fn accept(
+        &self,
+        certificate_node: Option<NodeId>,
+        hello: &internal::PeerHello,
+    ) -> Result<internal::PeerHello, Status> {
+        check_node(certificate_node, hello.node_id).map_err(Status::permission_denied)?;
+        self.events.hello(hello).map_err(|error| status::status(&error, &|_| None))
+    }
+
     async fn exchange(
         self: Arc<Self>,
         request: Request<Streaming<internal::ExchangeRequest>>,
@@ -78,9 +88,7 @@ impl RaftTransport {
             Some(internal::ExchangeRequest { message: Some(Message::Hello(hello)) }) => hello,
             _ => return Err(Status::invalid_argument("the first message must be hello")),
         };
-        check_node(certificate_node, hello.node_id).map_err(Status::permission_denied)?;
-        let own_hello =
-            self.events.hello(&hello).map_err(|error| status::status(&error, &|_| None))?;
+        let own_hello = self.accept(certificate_node, &hello)?;
         let receiver = Receiver {
             inbound,
             from: hello.node_id,
@@ -103,8 +111,7 @@ struct LinkListener(RaftTransport, Caller);
 impl link::Listener for LinkListener {
     fn accept(&self, hello: &internal::PeerHello) -> Result<internal::PeerHello, String> {
         let Self(transport, caller) = self;
-        check_node(caller.node, hello.node_id)?;
-        transport.events.hello(hello).map_err(|error| error.to_string())
+        transport.accept(caller.node, hello).map_err(|status| status.message().to_owned())
     }
 
     fn deliver(&self, from: NodeId, batch: internal::PeerBatch) {

@@ -12,6 +12,7 @@ use highwater_wire::internal::{
     ForwardBatchesRequest, ForwardBatchesResponse, PeerBatch, PeerHello,
 };
 use tokio::io::AsyncReadExt;
+use tokio::time::Instant;
 
 use super::framed::Framed;
 use super::{CALLS_MAX, HELLO_BYTES_MAX, HELLO_TIMEOUT, HelloResponse, PREFACE, Request, Response};
@@ -61,7 +62,15 @@ struct Inbound<'a> {
     listener: &'a dyn Listener,
     from: NodeId,
     /// Few enough to poll them all. `FuturesUnordered` would wake another thread for each.
-    calls: Vec<(u64, Call<'a>)>,
+    calls: Vec<RunningCall<'a>>,
+}
+
+struct RunningCall<'a> {
+    id: u64,
+    call: Call<'a>,
+    received_at: Instant,
+    /// Needs no timer: a late call is not polled again, and the next keepalive removes it.
+    timeout: Duration,
 }
 
 impl Inbound<'_> {
@@ -78,7 +87,7 @@ impl Inbound<'_> {
         while let Poll::Ready(request) =
             self.framed.poll_receive(INTERNAL_MESSAGE_BYTES_MAX, context)?
         {
-            let Some(Request { batch, call_id, publish }) = request else {
+            let Some(Request { batch, call_id, publish, timeout_ms }) = request else {
                 return Poll::Ready(Ok(()));
             };
             if let Some(batch) = batch {
@@ -88,7 +97,12 @@ impl Inbound<'_> {
                 if self.calls.len() == CALLS_MAX {
                     return Poll::Ready(Err(io::Error::other("too many calls are in flight")));
                 }
-                self.calls.push((call_id, self.listener.publish(self.from, request)));
+                self.calls.push(RunningCall {
+                    id: call_id,
+                    call: self.listener.publish(self.from, request),
+                    received_at: Instant::now(),
+                    timeout: Duration::from_millis(timeout_ms),
+                });
             }
         }
         ready!(self.respond(earlier_calls, context))?;
@@ -97,10 +111,14 @@ impl Inbound<'_> {
 
     /// Polls the calls after the first `skipped`, and writes the responses of those that finish.
     fn respond(&mut self, skipped: usize, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let finished = self.calls.extract_if(skipped.., |(call_id, call)| {
-            let Poll::Ready(published) = call.poll_unpin(context) else { return false };
-            let (call_id, published) = (*call_id, Some(published));
-            self.framed.push(&Response { call_id, published, is_closing: false });
+        let finished = self.calls.extract_if(skipped.., |running| {
+            let is_awaited = running.received_at.elapsed() < running.timeout;
+            let published = match is_awaited.then(|| running.call.poll_unpin(context)) {
+                Some(Poll::Pending) => return false,
+                Some(Poll::Ready(published)) => Some(published),
+                None => None,
+            };
+            self.framed.push(&Response { call_id: running.id, published, is_closing: false });
             true
         });
         finished.for_each(drop);

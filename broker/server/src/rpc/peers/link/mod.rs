@@ -55,12 +55,16 @@ struct Request {
     call_id: u64,
     #[prost(message, optional, tag = "3")]
     publish: Option<ForwardBatchesRequest>,
+    /// How long the caller waits for `publish`. The listening node then cancels it.
+    #[prost(uint64, tag = "4")]
+    timeout_ms: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Response {
     #[prost(uint64, tag = "1")]
     call_id: u64,
+    /// Absent if the call was cancelled.
     #[prost(message, optional, tag = "2")]
     published: Option<ForwardBatchesResponse>,
     /// The listening node is stopping, and wants no more publishes.

@@ -8,6 +8,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
 use highwater_wire::internal::{
@@ -29,7 +30,7 @@ use crate::rpc::peers::routes::Wire;
 /// while its worker continues. Queued batches are written together up to the same size.
 const SMALL_BYTES_MAX: u64 = 32 << 10;
 
-/// The response to a forwarded publish. It fails if the link ends first.
+/// The response to a forwarded publish. It fails if the link ends or the call times out first.
 pub(in crate::rpc::peers) type PendingResponse = oneshot::Receiver<ForwardBatchesResponse>;
 
 pub(in crate::rpc::peers) struct Link(Mutex<State>);
@@ -76,13 +77,15 @@ impl Link {
     pub(in crate::rpc::peers) fn try_publish(
         &self,
         request: &ForwardBatchesRequest,
+        timeout: Duration,
     ) -> Option<PendingResponse> {
         let state = self.lock_if_idle(request.encoded_len() as u64);
         let mut state = state.filter(|it| it.calls.len() < CALLS_MAX)?;
         state.last_call_id += 1;
         let (call_id, (responder, response)) = (state.last_call_id, oneshot::channel());
         state.calls.insert(call_id, responder);
-        state.write(&Request { batch: None, call_id, publish: Some(request.clone()) });
+        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        state.write(&Request { batch: None, call_id, publish: Some(request.clone()), timeout_ms });
         Some(response)
     }
 

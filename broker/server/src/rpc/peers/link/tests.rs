@@ -15,6 +15,8 @@ use super::*;
 use crate::rpc::peers::batches::tests::{batch, message};
 use crate::rpc::peers::queue::Queue;
 
+const TIMEOUT: Duration = Duration::from_secs(60);
+
 fn hello(node_id: u64) -> PeerHello {
     PeerHello { node_id, ..PeerHello::default() }
 }
@@ -113,15 +115,15 @@ async fn calls_are_limited_and_a_stopping_node_responds_to_all_that_it_was_sent(
     let Ends { link, queue: _queue, listener, closing, .. } = connect(1 << 20).await;
     let calls = async {
         tokio::task::yield_now().await;
-        assert!(link.try_publish(&publish(100_000)).is_none(), "too large");
+        assert!(link.try_publish(&publish(100_000), TIMEOUT).is_none(), "too large");
         let sizes = (1..=CALLS_MAX).rev().map(|size| 10 * size);
-        let sent = sizes.map(|size| (size, link.try_publish(&publish(size)).unwrap()));
+        let sent = sizes.map(|size| (size, link.try_publish(&publish(size), TIMEOUT).unwrap()));
         let sent = Vec::from_iter(sent);
-        assert!(link.try_publish(&publish(1)).is_none(), "too many");
+        assert!(link.try_publish(&publish(1), TIMEOUT).is_none(), "too many");
         closing.cancel();
         for (size, response) in sent.into_iter().rev() {
             assert_eq!(response.await.unwrap().results.len(), size);
-            assert!(link.try_publish(&publish(1)).is_none(), "the peer is stopping");
+            assert!(link.try_publish(&publish(1), TIMEOUT).is_none(), "the peer is stopping");
         }
     };
     tokio::select! {
@@ -134,14 +136,31 @@ async fn calls_are_limited_and_a_stopping_node_responds_to_all_that_it_was_sent(
 async fn closing_link_waits_only_for_the_calls_that_are_still_awaited() {
     let Ends { link, queue: _queue, listener, .. } = connect(1 << 20).await;
     assert!(link.run(pending::<()>()).now_or_never().is_none());
-    let awaited = link.try_publish(&publish(10)).unwrap();
+    let awaited = link.try_publish(&publish(10), TIMEOUT).unwrap();
     // Its response would take longer than the test waits.
-    drop(link.try_publish(&publish(5_000)).unwrap());
+    drop(link.try_publish(&publish(5_000), TIMEOUT).unwrap());
     tokio::select! {
         ended = link.run(ready(())) => ended.unwrap(),
         ended = tokio::time::timeout(Duration::from_secs(1), listener) => panic!("{ended:?}"),
     }
     assert_eq!(awaited.await.unwrap().results.len(), 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn listener_cancels_a_call_that_its_caller_no_longer_waits_for() {
+    let Ends { link, queue: _queue, listener, .. } = connect(1 << 20).await;
+    let calls = async {
+        tokio::task::yield_now().await;
+        let late = link.try_publish(&publish(200), Duration::from_millis(100)).unwrap();
+        let punctual = link.try_publish(&publish(300), TIMEOUT).unwrap();
+        late.await.unwrap_err();
+        assert_eq!(punctual.await.unwrap().results.len(), 300);
+    };
+    tokio::select! {
+        () = calls => {}
+        ended = link.run(pending::<()>()) => panic!("{ended:?}"),
+        ended = listener => panic!("{ended:?}"),
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -161,11 +180,11 @@ async fn idle_link_stays_open_and_each_end_notices_that_the_other_is_silent() {
 async fn link_and_its_calls_fail_when_the_peer_exits() {
     let Ends { link, queue: _queue, listener, .. } = connect(1 << 10).await;
     assert!(link.run(pending::<()>()).now_or_never().is_none());
-    let response = link.try_publish(&publish(1)).unwrap();
+    let response = link.try_publish(&publish(1), TIMEOUT).unwrap();
     drop(listener);
     link.run(pending::<()>()).await.unwrap_err();
     response.await.unwrap_err();
-    assert!(link.try_publish(&publish(1)).is_none());
+    assert!(link.try_publish(&publish(1), TIMEOUT).is_none());
 }
 
 #[tokio::test]

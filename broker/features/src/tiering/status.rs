@@ -127,11 +127,13 @@ impl Tiering {
 
 impl Shared {
     fn describe(&self, driver: &Driver) -> v1::RemotePartitionStatus {
-        let Progress { due_at, failure, sweep_error } = driver.progress.lock().clone();
+        let Progress { due_at, failure, sweep_error, retention_pause } =
+            driver.progress.lock().clone();
         let (handle, policy) = (&driver.handle, driver.policy.borrow());
         let (pending, pending_age) = (pending_offsets(handle), self.time_since(due_at));
         let failing = self.time_since(failure.as_ref().map(|(since, _)| *since));
         let damage = handle.remote_damage();
+        let cleanup_error = retention_pause.map(|(_, why)| why).or(sweep_error);
         v1::RemotePartitionStatus {
             topic: policy.topic.clone(),
             partition: driver.partition,
@@ -148,7 +150,7 @@ impl Shared {
                 || pending_age > PENDING_AGE_MAX
                 || failing > FAILING_MAX.min(self.options.timing.upload_wait_max),
             is_copy_disabled: policy.mode != Mode::Upload,
-            error: failure.map(|(_, error)| error).or(damage).or(sweep_error).unwrap_or_default(),
+            error: failure.map(|(_, error)| error).or(damage).or(cleanup_error).unwrap_or_default(),
         }
     }
 

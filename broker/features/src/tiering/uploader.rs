@@ -81,6 +81,8 @@ pub(super) struct Progress {
     pub(super) failure: Option<(Duration, String)>,
     /// Why the last sweep failed, if it did.
     pub(super) sweep_error: Option<String>,
+    /// When local retention will be tried again, and why it is paused.
+    pub(super) retention_pause: Option<(Duration, String)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -319,8 +321,18 @@ impl Uploader {
 
     /// Advances the log start offset and the local start offset past expired objects.
     async fn apply_retention(&self) -> Result<(), TieringError> {
+        if let Some((pointer, local_start_offset)) = self.trim_expired().await? {
+            return self.evict(pointer, local_start_offset).await;
+        }
+        self.progress.lock().retention_pause = None;
+        Ok(())
+    }
+
+    /// Applies the total retention. Returns the pointer and its new local start offset, if local
+    /// retention has work.
+    async fn trim_expired(&self) -> Result<Option<(RemotePointer, u64)>, TieringError> {
         let Some(summary) = self.summary.as_ref().filter(|it| self.may_have_expired(it)) else {
-            return Ok(());
+            return Ok(None);
         };
         let inputs = self.handle.retention_inputs().await?;
         let (policy, pointer) = (self.host.policy(), summary.pointer);
@@ -331,10 +343,9 @@ impl Uploader {
         let Demands { high_watermark, now_ms, .. } = inputs.demands;
         let demands = Demands { high_watermark, now_ms, ..Demands::default() };
         let local_start_offset = summary.also_local.expired_to(policy.local, later_bytes, &demands);
-        if policy.mode == Mode::Upload && local_start_offset > self.handle.local_start_offset() {
-            self.evict(pointer, local_start_offset).await?;
-        }
-        Ok(())
+        let has_work =
+            policy.mode == Mode::Upload && local_start_offset > self.handle.local_start_offset();
+        Ok(has_work.then_some((pointer, local_start_offset)))
     }
 
     /// Whether retention may have work. It spares the replica's worker a request in every check.

@@ -301,9 +301,14 @@ async fn events_stay_local_while_their_topic_may_have_been_deleted() {
         until("the upload", || async { is_uploaded() }).await;
     }
     assert_eq!(replica.local_start_offset(), 1);
+    let mut remote = RemoteServiceClient::new(tiered.nodes.clients(leader).channel());
+    let status = remote.get_status(v1::GetRemoteStatusRequest::default()).await.unwrap();
+    let error = &status.get_ref().partitions[0].error;
+    assert!(error.starts_with("local retention is paused: "), "{error}");
 
-    tiered.nodes.run((leader + 1) % 3).await;
+    tiered.nodes.run_all().await;
     until("local retention resuming", || async { replica.local_start_offset() == 3 }).await;
+    tiered.until_partition("the end of the pause", |it| it.error.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

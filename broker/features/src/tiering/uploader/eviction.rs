@@ -16,6 +16,8 @@ use crate::tiering::{TieringError, local_log};
 
 /// The most objects that one step looks for, so that uploads do not wait long.
 const OBJECTS_PER_STEP_MAX: usize = 16;
+/// How many retention checks pass before a failed confirmation, which delays uploads, is repeated.
+const PAUSED_CHECKS: u32 = 3;
 
 impl Uploader {
     /// Advances the local start offset towards `to_offset`, past objects that are in the store.
@@ -25,6 +27,9 @@ impl Uploader {
         to_offset: u64,
     ) -> Result<(), TieringError> {
         self.host.check_owner().await?;
+        if !self.confirm_eviction().await {
+            return Ok(());
+        }
         let objects: Vec<ListedObject> = {
             let _slot = self.slots.manifests.acquire().await;
             let manifest = self.committed_manifest(pointer).await?;
@@ -45,12 +50,22 @@ impl Uploader {
                 self.directory.put_again(&object, bytes).await?;
             }
         }
-        // A leader that is cut off may be appending to a deleted topic. The node can keep those
-        // events for the topic's successor only while they are local (ADR 133). Uploads continue.
-        if !matches!(self.host.confirmed_mode().await, Ok(Mode::Upload)) {
-            return Ok(());
-        }
         self.commit(Some(pointer), RemotePointer { local_start_offset, ..pointer }).await
+    }
+
+    /// Whether the topic still exists, and is tiered. A leader that is cut off may be appending to a
+    /// deleted topic, and can keep those events for its successor only while they are local (ADR 133).
+    async fn confirm_eviction(&self) -> bool {
+        let retry_at = self.progress.lock().retention_pause.as_ref().map(|(at, _)| *at);
+        if retry_at.is_some_and(|at| self.host.now() < at) {
+            return false;
+        }
+        let mode = self.host.confirmed_mode().await;
+        self.progress.lock().retention_pause = mode.as_ref().err().map(|error| {
+            let retry_at = self.host.now() + self.timing.retention_check * PAUSED_CHECKS;
+            (retry_at, format!("local retention is paused: {error}"))
+        });
+        matches!(mode, Ok(Mode::Upload))
     }
 }
 

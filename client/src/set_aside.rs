@@ -14,7 +14,7 @@ use crate::unary::RetryMode;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SetAsideCopies {
-    /// The copies on the nodes that responded.
+    /// The copies on the nodes that have listed theirs.
     pub copies: Vec<SetAsideCopy>,
     /// The other nodes.
     pub silent_nodes: Vec<u64>,
@@ -42,6 +42,8 @@ pub struct SetAsideCopy {
     pub gaps: Vec<Range<i64>>,
     /// Whether there may be other such gaps, which the cluster has no record of.
     pub has_unknown_gaps: bool,
+    /// Why the node could not read the copy, if so. Its offsets are then unknown.
+    pub error: Option<String>,
 }
 
 impl Admin {
@@ -62,6 +64,7 @@ impl Admin {
             end_offset: copy.end_offset,
             gaps: copy.gaps.iter().map(|gap| gap.start..gap.end).collect(),
             has_unknown_gaps: copy.has_unknown_gaps,
+            error: Some(copy.error).filter(|error| !error.is_empty()),
         });
         Ok(SetAsideCopies { copies: copies.collect(), silent_nodes: listed.silent_node_ids })
     }

@@ -6,7 +6,7 @@ mod compare;
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use highwater_client::{Admin, SetAsideCopy, escape};
 use serde::Serialize;
 
@@ -29,6 +29,7 @@ struct CopyView<'a> {
     end_offset: Option<i64>,
     gaps: &'a [Range<i64>],
     has_unknown_gaps: bool,
+    error: Option<&'a str>,
 }
 
 impl<'a> From<&'a SetAsideCopy> for CopyView<'a> {
@@ -43,6 +44,7 @@ impl<'a> From<&'a SetAsideCopy> for CopyView<'a> {
             end_offset: copy.end_offset,
             gaps: &copy.gaps,
             has_unknown_gaps: copy.has_unknown_gaps,
+            error: copy.error.as_deref(),
         }
     }
 }
@@ -60,14 +62,12 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     let mut copies: Vec<SetAsideCopy> = listed.copies.into_iter().filter(is_selected).collect();
     copies.sort_by(|a, b| (name(a), a.partition).cmp(&(name(b), b.partition)));
     let must_compare = args.offset.is_none() && !args.discard_events;
-    let comparisons = stream::iter(copies.iter_mut().filter(|_| must_compare)).map(Ok);
-    let compare = comparisons.try_for_each_concurrent(CONCURRENT_COMPARISONS_MAX, async |copy| {
-        let lost = compare::lost_offset(&admin, copy).await;
-        let context = format!("comparing {} on node {}", copy.directory, copy.node);
-        copy.lost_offset = lost.map_err(|error| Failure::from(error).context(&context))?;
-        Ok::<_, Failure>(())
-    });
-    compare.await?;
+    let readable = copies.iter_mut().filter(|copy| must_compare && copy.error.is_none());
+    let compare = async |copy: &mut SetAsideCopy| match compare::lost_offset(&admin, copy).await {
+        Ok(lost_offset) => copy.lost_offset = lost_offset,
+        Err(error) => copy.error = Some(error.to_string()),
+    };
+    stream::iter(readable).for_each_concurrent(CONCURRENT_COMPARISONS_MAX, |it| compare(it)).await;
     let mut silent = listed.silent_nodes;
     silent.retain(|silent| args.node.is_none_or(|node| node == *silent));
     if let Some(node) = args.node.filter(|_| args.delete) {
@@ -83,7 +83,7 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
         return delete(session, &admin, node, Some(&copies)).await;
     }
     if !silent.is_empty() {
-        notice(&format!("warning: node {} did not respond, and may have copies", list(&silent)));
+        notice(&format!("warning: node {} did not list its copies", list(&silent)));
     }
     if args.partition.is_none() {
         let views: Vec<CopyView<'_>> = copies.iter().map(Into::into).collect();
@@ -102,6 +102,7 @@ fn check_nothing_is_lost(
     if !is_listed {
         return Err(Failure::new(Exit::TimedOut, format!("node {node} did not list its copies")));
     }
+    check_readable(copies, "--discard-events deletes it unread")?;
     let unique = copies.iter().filter(|it| it.has_unknown_gaps || !lost_ranges(it).is_empty());
     let unique = Vec::from_iter(unique.map(|it| &it.directory));
     if unique.is_empty() {
@@ -113,6 +114,15 @@ fn check_nothing_is_lost(
         "'broker-cli cluster lost-events TOPIC -p PARTITION' prints them; add --discard-events once \
          you no longer need them",
     ))
+}
+
+/// Fails if a copy could not be read, since it may have any events.
+fn check_readable(copies: &[SetAsideCopy], remedy: &str) -> Result<(), Failure> {
+    let Some((copy, error)) = copies.iter().find_map(|it| Some((it, it.error.as_ref()?))) else {
+        return Ok(());
+    };
+    let message = format!("cannot read {} on node {}: {error}", copy.directory, copy.node);
+    Err(Failure::error(message).hint(format!("--directory selects one copy, and {remedy}")))
 }
 
 /// Deletes the `selected` copies of a node, or else all that it has set aside by then.
@@ -163,6 +173,7 @@ fn copy_table(copies: &[SetAsideCopy]) -> String {
     let rows = copies.iter().map(|copy| {
         let ranges = Vec::from_iter(lost_ranges(copy).iter().map(|it| describe_range(copy, it)));
         let lost = match (ranges.is_empty(), copy.end_offset) {
+            _ if let Some(error) = &copy.error => format!("unknown: {error}"),
             (false, _) if copy.has_unknown_gaps => format!("{}, and any gaps", ranges.join(", ")),
             (false, _) => ranges.join(", "),
             (true, _) if copy.has_unknown_gaps => "unknown: gaps are not recorded".to_owned(),
@@ -180,6 +191,9 @@ fn choose(
     copies: &[SetAsideCopy],
     offset: Option<i64>,
 ) -> Result<(&SetAsideCopy, Vec<Range<i64>>), Failure> {
+    if offset.is_none() {
+        check_readable(copies, "--offset prints as much of one as can be read")?;
+    }
     let ranges =
         |copy| offset.map_or_else(|| lost_ranges(copy), |it| Vec::from_iter(Some(it..i64::MAX)));
     let candidates: Vec<_> = copies.iter().filter(|copy| !ranges(copy).is_empty()).collect();

@@ -274,6 +274,35 @@ fn deletion_of_copies_names_those_that_it_has_checked() {
 }
 
 #[test]
+fn an_unreadable_copy_hides_no_other_and_is_not_deleted_unasked() {
+    let nodes = Nodes::start(1);
+    nodes.run_ok("topic create orders -p1");
+    nodes.produce("produce orders", "first\n");
+    nodes.kill(&[0]);
+    let set_aside = nodes.data_dirs[0].join("set-aside");
+    std::fs::create_dir_all(set_aside.join("1-1")).unwrap();
+    copy_dir(&nodes.data_dirs[0].join("groups/1"), &set_aside.join("1-2"));
+    // Opening it fails with ELOOP, even for root.
+    std::os::unix::fs::symlink("replica", set_aside.join("1-1/replica")).unwrap();
+    nodes.restart(&[0], || ());
+
+    let listed: Value = serde_json::from_str(&nodes.run_ok("cluster lost-events -o json")).unwrap();
+    let has_error = |directory: &str| {
+        let mut copies = listed.as_array().unwrap().iter();
+        copies.find(|it| it["directory"] == directory).unwrap()["error"].is_string()
+    };
+    assert!(has_error("set-aside/1-1") && !has_error("set-aside/1-2"), "{listed}");
+    for arguments in ["orders -p 0", "--delete --node 1"] {
+        let failed = nodes.run(&format!("cluster lost-events {arguments}"));
+        assert!(stderr(&failed).contains("cannot read set-aside/1-1 on node 1"), "{failed:?}");
+    }
+    for arguments in ["set-aside/1-2", "set-aside/1-1 --discard-events"] {
+        let line = format!("cluster lost-events --delete --node 1 --directory {arguments}");
+        assert_eq!(nodes.run_ok(&line), "deleted 1 replica on node 1\n");
+    }
+}
+
+#[test]
 fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
     let nodes = Nodes::start(3);
     let create = |topic: &str, dead_node: u64| {

@@ -36,26 +36,31 @@ pub(crate) struct RetiredCopy {
 pub(crate) type Page = (Vec<Bytes>, Option<u64>);
 
 impl Engine {
-    /// Lists the copies that were set aside, and the replicas for which `is_retired` holds. Blocks.
-    pub(crate) fn retired_copies(
+    /// Returns the Raft groups and directories of the copies that were set aside, and of the replicas
+    /// for which `is_retired` holds. Blocks.
+    pub(crate) fn retired_directories(
         &self,
         is_retired: impl Fn(u64) -> bool,
-    ) -> Result<Vec<RetiredCopy>, StorageError> {
-        let set_aside = self.set_aside_directories()?.into_iter();
+    ) -> Result<Vec<(u64, String)>, StorageError> {
+        let mut directories = self.set_aside_directories()?;
         let in_place = self.groups_on_disk()?.into_iter().filter(|group| is_retired(*group));
-        let in_place = in_place.map(|group| (group, format!("groups/{group}")));
-        let mut copies = Vec::new();
-        for (group_id, directory) in set_aside.chain(in_place) {
-            let dir = self.inner.config.dir.join(&directory);
-            let state =
-                unless_corrupt(ReplicaFiles::new(Arc::clone(self.disk()), &dir).load_state())?;
-            let mut state = state.unwrap_or(ReplicaState { group_id, ..ReplicaState::default() });
-            if dir == self.group_dir(group_id) {
-                state.conflict = self.conflict_of(group_id).or(state.conflict);
-            }
-            copies.push(RetiredCopy { directory, state });
+        directories.extend(in_place.map(|group| (group, format!("groups/{group}"))));
+        Ok(directories)
+    }
+
+    /// Reads the state of a copy that [`Self::retired_directories`] has returned. Blocks.
+    pub(crate) fn retired_copy(
+        &self,
+        group_id: u64,
+        directory: &str,
+    ) -> Result<RetiredCopy, StorageError> {
+        let dir = self.inner.config.dir.join(directory);
+        let state = unless_corrupt(ReplicaFiles::new(Arc::clone(self.disk()), &dir).load_state())?;
+        let mut state = state.unwrap_or(ReplicaState { group_id, ..ReplicaState::default() });
+        if dir == self.group_dir(group_id) {
+            state.conflict = self.conflict_of(group_id).or(state.conflict);
         }
-        Ok(copies)
+        Ok(RetiredCopy { directory: directory.to_owned(), state })
     }
 
     /// Returns the leader epoch and the offset at which a copy ends, unless it is damaged. Blocks.

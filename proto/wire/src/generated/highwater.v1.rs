@@ -5145,6 +5145,9 @@ pub struct SetAsideCopy {
     /// Whether there may be other such gaps, which the cluster has no record of.
     #[prost(bool, tag = "9")]
     pub has_unknown_gaps: bool,
+    /// Why the node could not read the copy, if so. Its offsets are then unknown.
+    #[prost(string, tag = "10")]
+    pub error: ::prost::alloc::string::String,
 }
 /// Requests part of a copy.
 #[non_exhaustive]

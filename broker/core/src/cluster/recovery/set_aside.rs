@@ -138,33 +138,27 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
                 && matches!(node.has_abandoned_replica(&metadata, group), Ok(true)))
     };
     let failed = |error: StorageError| BrokerError::Internal(error.to_string());
-    let mut copies = engine.retired_copies(is_retired).map_err(failed)?;
-    copies.retain(|copy| copy.state.group_id != METADATA_GROUP);
+    let mut copies = engine.retired_directories(is_retired).map_err(failed)?;
+    copies.retain(|(group, _)| *group != METADATA_GROUP);
     let mut response = InspectSetAsideResponse::default();
     match request {
         Some(Request::List(v1::ListSetAsideRequest { topic, .. })) => {
-            let is_wanted = |copy: &&RetiredCopy| {
-                let known = partition_of(&metadata, &copy.state);
-                topic.is_empty()
-                    || [&copy.state.topic_id, &copy.state.successor_name].contains(&&topic)
-                    || known.is_some_and(|(known, _)| known.name == topic)
-            };
-            let wanted = copies.iter().filter(is_wanted);
-            let described: Result<_, _> = wanted.map(|it| describe(node, &metadata, it)).collect();
-            response.copies = described.map_err(failed)?;
+            let describe = |(group, directory)| describe(node, &metadata, group, directory, &topic);
+            response.copies = copies.into_iter().filter_map(describe).collect();
         }
         Some(Request::Read(v1::ReadSetAsideRequest { directory, offset, .. })) => {
             // The client's text never becomes a path.
-            let copy = copies.iter().find(|copy| copy.directory == directory);
-            let copy = copy.ok_or_else(|| {
+            let copy = copies.iter().find(|(_, own)| *own == directory);
+            let (group, directory) = copy.ok_or_else(|| {
                 invalid(
                     "directory",
                     format!("node {} has no such copy; it may have been moved", node.id()),
                 )
             })?;
+            let copy = engine.retired_copy(*group, directory).map_err(failed)?;
             let from = u64::try_from(offset)
                 .map_err(|_| invalid("offset", "must not be negative".into()))?;
-            let (batches, next_offset) = engine.read_retired(copy, from).map_err(failed)?;
+            let (batches, next_offset) = engine.read_retired(&copy, from).map_err(failed)?;
             let page = response.read.insert(v1::ReadSetAsideResponse::default());
             (page.batches, page.next_offset) = (batches, next_offset.map(u64::cast_signed));
         }
@@ -185,24 +179,44 @@ fn partition_of<'a>(metadata: &'a Metadata, state: &ReplicaState) -> Option<(&'a
     (is_same || state.topic_id.is_empty()).then_some((topic, partition))
 }
 
-/// Blocks.
+/// Describes a copy, if `topic` is empty or is its topic's name or ID. Blocks.
 fn describe(
     node: &Node,
     metadata: &Metadata,
-    copy: &RetiredCopy,
-) -> Result<v1::SetAsideCopy, StorageError> {
-    let (state, end) = (&copy.state, node.engine().end_of(copy)?);
+    group_id: u64,
+    directory: String,
+    topic: &str,
+) -> Option<v1::SetAsideCopy> {
+    let copy = node.engine().retired_copy(group_id, &directory);
+    let unknown = ReplicaState { group_id, ..ReplicaState::default() };
+    let state = copy.as_ref().map_or(&unknown, |copy| &copy.state);
     let mut described = v1::SetAsideCopy::default();
-    (described.node_id, described.directory) = (node.id(), copy.directory.clone());
-    (described.topic_id, described.partition) = (state.topic_id.clone(), state.partition);
+    (described.node_id, described.directory) = (node.id(), directory);
+    (described.topic, described.topic_id, described.partition) = match partition_of(metadata, state)
+    {
+        Some((known, partition)) => (known.name.clone(), known.id.clone(), partition),
+        None => (state.successor_name.clone(), state.topic_id.clone(), state.partition),
+    };
+    if !topic.is_empty() && described.topic != topic && described.topic_id != topic {
+        return None;
+    }
+    if let Err(error) = copy.and_then(|copy| add_offsets(node, metadata, &copy, &mut described)) {
+        described.error = error.to_string();
+    }
+    Some(described)
+}
+
+/// Finds the offsets at which a copy may have events that its partition lacks. Blocks.
+fn add_offsets(
+    node: &Node,
+    metadata: &Metadata,
+    copy: &RetiredCopy,
+    described: &mut v1::SetAsideCopy,
+) -> Result<(), StorageError> {
+    let (state, end) = (&copy.state, node.engine().end_of(copy)?);
     let lost_offset = match partition_of(metadata, state) {
-        None => {
-            described.topic.clone_from(&state.successor_name);
-            Some(state.log_start_offset)
-        }
-        Some((topic, partition)) => {
-            (described.topic, described.topic_id) = (topic.name.clone(), topic.id.clone());
-            described.partition = partition;
+        None => Some(state.log_start_offset),
+        Some(_) => {
             let history = &metadata.log_history;
             // A damaged copy may predate every recovery.
             let epoch = end.map_or(0, |(epoch, _)| epoch);
@@ -230,5 +244,5 @@ fn describe(
     let has_events = |offset: &u64| end.is_none_or(|(_, end_offset)| *offset < end_offset);
     described.lost_offset = lost_offset.filter(has_events).map(u64::cast_signed);
     described.end_offset = end.map(|(_, end_offset)| end_offset.cast_signed());
-    Ok(described)
+    Ok(())
 }

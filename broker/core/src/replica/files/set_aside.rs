@@ -63,19 +63,23 @@ impl Engine {
         removed.map_err(|source| StorageError::Io { operation: "remove", path, source })
     }
 
-    /// Deletes the copies whose directory and state make them `is_obsolete`. Blocks.
+    /// Deletes the copies whose directory and state make them `is_obsolete`. Returns the first error,
+    /// after it has tried them all. Blocks.
     pub(crate) fn delete_set_aside_if(
         &self,
         is_obsolete: impl Fn(&Path, &ReplicaState) -> Result<bool, StorageError>,
     ) -> Result<(), StorageError> {
-        for (_, directory) in self.set_aside_directories()? {
-            let dir = self.inner.config.dir.join(&directory);
-            if let Some(state) = intact_state(self.disk(), &dir)?
-                && is_obsolete(&dir, &state)?
-            {
-                self.delete_set_aside(&directory)?;
+        let delete = |directory: &str| {
+            let dir = self.inner.config.dir.join(directory);
+            match intact_state(self.disk(), &dir)? {
+                Some(state) if is_obsolete(&dir, &state)? => self.delete_set_aside(directory),
+                _ => Ok(()),
             }
+        };
+        let mut result = Ok(());
+        for (_, directory) in self.set_aside_directories()? {
+            result = result.and(delete(&directory));
         }
-        Ok(())
+        result
     }
 }

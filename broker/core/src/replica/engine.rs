@@ -385,14 +385,8 @@ impl Engine {
     ) -> Result<PartitionHandle, ReplicaError> {
         self.check_is_new(&new)?;
         let config = self.core_config(new.group, &new.settings, machine);
-        let (settings, preferred) = (new.settings, new.preferred);
-        Core::write_files(
-            &config,
-            new.into(),
-            0,
-            self.inner.feature_level.load(Ordering::Acquire),
-        )?;
-        Ok(self.add(Core::open_new(config, preferred)?, settings))
+        let (settings, level) = (new.settings, self.inner.feature_level.load(Ordering::Acquire));
+        Ok(self.add(Core::create_at_level(config, new.into(), level)?, settings))
     }
 
     pub(super) fn core_config(

@@ -127,11 +127,21 @@ pub enum OpenError {
 }
 
 impl Core {
+    /// Creates a replica in the current format.
+    #[cfg(any(test, feature = "test-util", feature = "instructions"))]
+    pub fn create(config: CoreConfig, new: NewCore) -> Result<Self, OpenError> {
+        Self::create_at_level(config, new, DIGESTS_LEVEL)
+    }
+
     /// Creates a replica. The `replica` file is written last, so a directory without it is
     /// incomplete and can be cleared.
-    pub fn create(config: CoreConfig, new: NewCore) -> Result<Self, OpenError> {
+    pub(crate) fn create_at_level(
+        config: CoreConfig,
+        new: NewCore,
+        feature_level: u32,
+    ) -> Result<Self, OpenError> {
         let preferred = new.preferred;
-        Self::write_files(&config, new, 0, DIGESTS_LEVEL)?;
+        Self::write_files(&config, new, 0, feature_level)?;
         Self::open_new(config, preferred)
     }
 

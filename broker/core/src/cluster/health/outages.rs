@@ -128,15 +128,15 @@ impl Outage {
                 .remedy([start_empty]),
             wrong if cluster.is_metadata_leaderless => restart(finding)
                 .advise(format!(
-                    "Start it again{}; if most nodes are lost for good, run 'broker-cli cluster recover --metadata'.",
+                    "Restart it{}; if most nodes are lost for good, run 'broker-cli cluster recover --metadata'.",
                     if wrong.is_some() { " with its old data directory" } else { "" }
                 ))
                 .remedy([Step::Run("cluster recover --metadata")]),
             _ if is_draining && recover.is_some() => restart(finding)
-                .advise("To finish its removal, start it again or run 'broker-cli cluster recover --all'.")
+                .advise("To finish its removal, restart it or run 'broker-cli cluster recover --all'.")
                 .remedy(recover),
             _ if is_draining => {
-                restart(finding).advise("Start it again, or wait until its removal has finished.")
+                restart(finding).advise("Restart it, or wait until its removal has finished.")
             }
             Some(WrongDirectory::Empty) => restart(finding)
                 .advise(format!(
@@ -152,7 +152,7 @@ impl Outage {
                 .remedy([start_empty, Step::Run(&add_node)].into_iter().chain(recover)),
             None => restart(finding)
                 .advise(format!(
-                    "Start it again; if it is lost for good, add a node and run 'broker-cli {remove_node}'{then_recover}."
+                    "Restart it; if it is lost for good, add a node and run 'broker-cli {remove_node}'{then_recover}."
                 ))
                 .remedy([Step::AddNode(id), Step::Run(&remove_node)].into_iter().chain(recover)),
         }
@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(
             line(&outage, 0),
             "node 3 (node3:7421) is unreachable since 1970-01-01T00:01:00Z (3 min). Publishing and \
-             consuming still work on all partitions, 1 of them with fewer replicas. Start it again; \
+             consuming still work on all partitions, 1 of them with fewer replicas. Restart it; \
              if it is lost for good, add a node and run 'broker-cli cluster remove-node 3'."
         );
         outage.count("clicks", &partition(0, &[3], &[]), true);

@@ -21,10 +21,10 @@ const READ_AHEAD_BYTES: usize = 16 << 10;
 const READ_BYTES_MIN: usize = 4 << 10;
 const PIECES_PER_WRITE_MAX: usize = 32;
 
-pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// A link fails after this many intervals without input. Counting them, instead of the time, keeps a
 /// pause of this node from being blamed on its peer.
-pub(super) const SILENT_INTERVALS_MAX: u32 = 10;
+pub(super) const SILENT_INTERVALS_MAX: u32 = 6;
 
 pub(super) struct Framed {
     wire: Box<dyn Wire>,

@@ -63,6 +63,9 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
+/// The variable that stands in for `--profile`.
+pub(crate) const PROFILE_VARIABLE: &str = "HIGHWATER_PROFILE";
+
 /// Options that every subcommand accepts.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
@@ -73,7 +76,7 @@ pub(crate) struct Global {
     #[arg(long, alias = "servers", global = true, value_name = "HOST:PORT,...")]
     pub(crate) server: Option<String>,
     /// Profile to connect with; see `broker-cli profile`.
-    #[arg(long, global = true, value_name = "NAME", env = "HIGHWATER_PROFILE")]
+    #[arg(long, global = true, value_name = "NAME", env = PROFILE_VARIABLE)]
     pub(crate) profile: Option<String>,
     #[command(flatten)]
     pub(crate) tls: Tls,

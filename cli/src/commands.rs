@@ -6,6 +6,7 @@ mod apply;
 mod backup;
 mod balance;
 pub(crate) mod cluster;
+mod confirmation;
 mod consume;
 mod dead_letters;
 mod diagnosis;
@@ -51,7 +52,7 @@ use crate::args::{Cluster, Command, Global, clean_value, env_var};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format};
-use crate::profile::{self as profiles, Profile, Profiles, read_secret};
+use crate::profile::{self as profiles, Profile, Profiles, Source, read_secret};
 use crate::views::VersionView;
 use crate::wrong_port;
 
@@ -87,6 +88,8 @@ fn print_routing_notice(notice: &RoutingNotice) {
 pub(crate) struct Session {
     /// The addresses, TLS files and credentials to connect with.
     profile: Profile,
+    /// The setting that selected the addresses.
+    source: Source,
     /// The password to set for another user, from `--password-file` without `--user`.
     new_password_file: Option<PathBuf>,
     /// How long to wait for the cluster.
@@ -105,7 +108,7 @@ impl Session {
                 "the variable {MISSPELLED_VARIABLE} is ignored; did you mean {SERVERS_VARIABLE}?"
             ));
         }
-        let profile = profiles::resolve(
+        let (profile, source) = profiles::resolve(
             global.server.and_then(clean_value),
             global.profile.and_then(clean_value).as_deref(),
             env_var(SERVERS_VARIABLE),
@@ -122,7 +125,8 @@ impl Session {
             _ => None,
         };
         let profile = profile.with_credentials(credentials);
-        Ok(Self { profile, new_password_file, timeout: global.timeout, yes: global.yes, output })
+        let (timeout, yes) = (global.timeout, global.yes);
+        Ok(Self { profile, source, new_password_file, timeout, yes, output })
     }
 
     /// Reads the password to set for a user, from `explicit_file` or else from `--password-file`.

@@ -4,8 +4,7 @@ use highwater_client::Deletion;
 use highwater_client::inspection::DESTRUCTIVE_TOPIC_KEYS;
 use serde::Serialize;
 
-use crate::failure::Failure;
-use crate::output::{confirm, is_interactive, notice};
+use crate::output::notice;
 
 /// A `retention.ms` below this and without a unit was probably meant as days or hours.
 const PLAUSIBLE_RETENTION_MS_MIN: u64 = 1_000;
@@ -52,16 +51,6 @@ impl Loss {
 /// Whether changing any of these keys can delete records.
 pub(crate) fn can_delete<'a>(mut keys: impl Iterator<Item = &'a String>) -> bool {
     keys.any(|key| DESTRUCTIVE_TOPIC_KEYS.contains(&key.as_str()))
-}
-
-/// Asks for confirmation on a terminal. Otherwise prints a warning and continues, because existing
-/// scripts make these changes without `--yes`.
-pub(crate) fn confirm_or_warn(yes: bool, loss: &str) -> Result<(), Failure> {
-    if !yes && is_interactive() {
-        return confirm(false, loss);
-    }
-    notice(&format!("warning: this {loss}"));
-    Ok(())
 }
 
 /// Warns about a setting that looks like a number of days without its unit, or like 0 for "no limit".

@@ -1,8 +1,8 @@
-//! Terminal input and output: tables, JSON and YAML, sizes and durations, and confirmation prompts.
+//! Terminal output: tables, JSON and YAML, sizes and durations.
 //!
 //! Clients choose many of the names shown, so everything but [`print()`] escapes control characters.
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -224,28 +224,6 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
 /// Whether a user can be asked for confirmation.
 pub(crate) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
-}
-
-/// Prompts before a destructive operation. Without a terminal, fails unless `--yes` was given.
-pub(crate) fn confirm(yes: bool, loss: &str) -> Result<(), Failure> {
-    if yes {
-        return Ok(());
-    }
-    if !is_interactive() {
-        let message = format!(
-            "nothing was done: this {loss}, and there is no terminal to ask for confirmation"
-        );
-        return Err(Failure::usage(message).hint("add --yes to confirm"));
-    }
-    let mut stderr = io::stderr();
-    write!(stderr, "This {}. Continue? [y/N] ", escape::line(loss))?;
-    stderr.flush()?;
-    let mut reply = String::new();
-    io::stdin().lock().read_line(&mut reply)?;
-    match reply.trim() {
-        "y" | "Y" | "yes" => Ok(()),
-        _ => Err(Failure::error("nothing was done")),
-    }
 }
 
 #[cfg(test)]

@@ -1,19 +1,20 @@
 //! Profiles: named connection settings, stored in a TOML file.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use highwater_client::bounded;
-use highwater_client::{Client, ClientBuilder};
+use highwater_client::{Client, ClientBuilder, SERVERS_VARIABLE};
 use serde::{Deserialize, Serialize};
 
 use crate::args;
 use crate::failure::{Exit, Failure};
 
 /// The contents of the profile file.
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Profiles {
     /// The name of the default profile.
@@ -203,6 +204,36 @@ pub(crate) fn file_path() -> Result<PathBuf, Failure> {
     })
 }
 
+/// The setting that has selected a cluster.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    ServerOption,
+    /// `--profile` or `HIGHWATER_PROFILE`.
+    NamedProfile(String),
+    ServersVariable,
+    DefaultProfile(String),
+    Loopback,
+}
+
+impl Source {
+    pub(crate) fn is_profile(&self, name: &str) -> bool {
+        matches!(self, Self::NamedProfile(own) | Self::DefaultProfile(own) if own == name)
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ServerOption => write!(formatter, "from --server"),
+            Self::NamedProfile(name) | Self::DefaultProfile(name) => {
+                write!(formatter, "profile {name}")
+            }
+            Self::ServersVariable => write!(formatter, "from {SERVERS_VARIABLE}"),
+            Self::Loopback => write!(formatter, "the default address"),
+        }
+    }
+}
+
 /// Resolves the connection settings: `--server`, then `--profile`, then `HIGHWATER_SERVERS`, then
 /// the default profile, then loopback.
 pub(crate) fn resolve(
@@ -210,20 +241,20 @@ pub(crate) fn resolve(
     profile: Option<&str>,
     env_var: Option<String>,
     load: impl Fn() -> Result<Profiles, Failure>,
-) -> Result<Profile, Failure> {
+) -> Result<(Profile, Source), Failure> {
     if let Some(server) = server {
-        return Ok(server.into());
+        return Ok((server.into(), Source::ServerOption));
     }
     if let Some(name) = profile {
-        return Ok(load()?.get(name)?.clone());
+        return Ok((load()?.get(name)?.clone(), Source::NamedProfile(name.to_owned())));
     }
     if let Some(env_var) = env_var.filter(|value| !value.is_empty()) {
-        return Ok(env_var.into());
+        return Ok((env_var.into(), Source::ServersVariable));
     }
     let profiles = load()?;
     match &profiles.current {
-        Some(name) => Ok(profiles.get(name)?.clone()),
-        None => Ok("127.0.0.1:7420".to_owned().into()),
+        Some(name) => Ok((profiles.get(name)?.clone(), Source::DefaultProfile(name.clone()))),
+        None => Ok(("127.0.0.1:7420".to_owned().into(), Source::Loopback)),
     }
 }
 
@@ -246,13 +277,14 @@ mod tests {
                 Ok(two_profiles())
             })
             .unwrap()
+            .0
             .servers
         };
         assert_eq!(chosen(Some("s:1"), Some("b"), Some("v:1")), "s:1");
         assert_eq!(chosen(None, Some("b"), Some("v:1")), "b:1");
         assert_eq!(chosen(None, None, Some("v:1")), "v:1");
         assert_eq!(chosen(None, None, None), "a:1");
-        let default = resolve(None, None, None, || Ok(Profiles::default())).unwrap();
+        let (default, _) = resolve(None, None, None, || Ok(Profiles::default())).unwrap();
         assert_eq!(default.servers, "127.0.0.1:7420");
     }
 

@@ -426,7 +426,10 @@ pub(crate) struct LeaderView {
 pub(crate) struct ProfileView {
     pub(crate) name: String,
     pub(crate) servers: String,
+    /// Whether it is the default profile.
     pub(crate) current: bool,
+    /// Whether commands use it, given the environment's variables.
+    pub(crate) in_use: bool,
 }
 
 /// The output of `version`.

@@ -123,10 +123,7 @@ pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), 
             })
         }
         User::Remove { name } => {
-            output::confirm(
-                session.yes,
-                &format!("removes user '{name}' with its API keys and permissions"),
-            )?;
+            session.confirm(&format!("removes user '{name}' with its API keys and permissions"))?;
             session.with_timeout("removing a user", admin.remove_user(&name)).await?;
             output::notice(
                 "its schedules stay pending ('schedule cancel --created-by' cancels them), and queues \

@@ -21,10 +21,10 @@ use super::{Session, losses};
 use crate::acl;
 use crate::args::Apply;
 use crate::args::BalanceMode;
-use crate::deletion::{confirm_or_warn, warn_if_unit_is_missing};
+use crate::deletion::warn_if_unit_is_missing;
 use crate::failure::{Exit, Failure};
 use crate::manifest::{AuthSetting, GapKind, Manifest, Rejection, matches_any, split_settings};
-use crate::output::{self, Format, confirm, notice};
+use crate::output::{self, Format, notice};
 use crate::plan::{Action, Change, Password, Step};
 
 /// The maximum number of consecutive rule changes in one request.
@@ -82,7 +82,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
         return Err(acl::unsupported().context(&format!("removing {}", step.what)));
     }
     let width = width(&steps);
-    confirm_losses(session.yes, &steps)?;
+    confirm_losses(session, &steps)?;
     if steps.is_empty() {
         notice("nothing to do");
     }
@@ -148,7 +148,7 @@ fn width(steps: &[Step]) -> usize {
 }
 
 /// Confirms all destructive steps with one prompt, before any step runs.
-fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
+fn confirm_losses(session: &Session, steps: &[Step]) -> Result<(), Failure> {
     let (removals, others): (Vec<&Step>, Vec<&Step>) =
         steps.iter().partition(|step| step.change == Change::Remove);
     let deletions = others.iter().filter_map(|step| {
@@ -165,10 +165,10 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
     if removals.is_empty() && weakening.is_none() {
         return match losses.is_empty() {
             true => Ok(()),
-            false => confirm_or_warn(yes, &losses.join(", and ")),
+            false => session.confirm_or_warn(&losses.join(", and ")),
         };
     }
-    if !yes {
+    if !session.yes {
         let width = width(steps);
         removals.iter().for_each(|step| notice(&step.line(width)));
     }
@@ -177,7 +177,7 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
     if !resources.is_empty() {
         losses.push(format!("applies the planned removals to {}", resources.join(", ")));
     }
-    confirm(yes, &losses.join(", and "))
+    session.confirm(&losses.join(", and "))
 }
 
 /// Returns all steps in order, and what else the dry run must check. It removes the declarations

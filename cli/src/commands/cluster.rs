@@ -177,10 +177,9 @@ pub(crate) async fn replace_replica(
     partition: u32,
     node: u64,
 ) -> Result<(), Failure> {
-    output::confirm(
-        session.yes,
-        &format!("discards node {node}'s replica of partition {partition} of '{topic}'"),
-    )?;
+    session.confirm(&format!(
+        "discards node {node}'s replica of partition {partition} of '{topic}'"
+    ))?;
     let admin = session.connect().await?.admin();
     let context =
         format!("replacing the replica of partition {partition} of '{topic}' on node {node}");

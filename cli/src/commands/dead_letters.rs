@@ -10,7 +10,7 @@ use highwater_client::{Admin, AdminError, reason, timestamp};
 use super::{Session, report};
 use crate::args::LetterArgs;
 use crate::failure::Failure;
-use crate::output::{self, confirm, notice, or_dash};
+use crate::output::{self, notice, or_dash};
 use crate::views::{self, RedriveView};
 
 /// Performs all steps of an action, and returns their sum.
@@ -100,7 +100,7 @@ async fn confirm_selection(
         next = step.next;
     }
     if count > 0 {
-        confirm(false, &format!("{verb} {}", output::count(count, "dead letter")))?;
+        session.confirm(&format!("{verb} {}", output::count(count, "dead letter")))?;
     }
     Ok(ends.into_iter().fold(selected, |it, (partition, end)| it.range(partition, 0..end)))
 }
@@ -151,7 +151,7 @@ pub(super) async fn dismiss(
     args: &LetterArgs,
 ) -> Result<(), Failure> {
     if args.ranges.is_empty() && !output::is_interactive() {
-        confirm(session.yes, "gives up on the waiting dead letters")?;
+        session.confirm("gives up on the waiting dead letters")?;
     }
     let admin = session.connect().await?.admin();
     let selected = confirm_selection(session, &admin, "gives up on", all, args).await?;

@@ -21,7 +21,7 @@ pub(crate) async fn run(session: &Session, dry_run: bool) -> Result<(), Failure>
     if from != to && !dry_run {
         let loss =
             format!("raises the feature level from {from} to {to}, which rules out a downgrade");
-        output::confirm(session.yes, &loss)?;
+        session.confirm(&loss)?;
         to = session.with_timeout(context, admin.finalize_upgrade()).await?.to;
     }
     let view = FinalizeView { previous_feature_level: from, feature_level: to, dry_run };

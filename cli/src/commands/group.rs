@@ -128,7 +128,7 @@ async fn confirm_skips(
             Err(failure) => losses::unchecked(&change, &failure),
         };
         match reset.execute {
-            true => losses::confirm_or_warn_of(session.yes, &preview)?,
+            true => losses::confirm_or_warn_of(session, &preview)?,
             false => losses::warn(&preview),
         }
     }

@@ -8,9 +8,8 @@ use highwater_client::queue::NewQueue;
 use highwater_client::{Admin, AdminError, escape, reason};
 
 use super::Session;
-use crate::deletion::confirm_or_warn;
 use crate::failure::{Exit, Failure};
-use crate::output::{confirm, is_interactive, notice};
+use crate::output::{is_interactive, notice};
 
 /// The longest that a preview delays its command.
 pub(super) const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
@@ -18,7 +17,7 @@ pub(super) const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
 /// Prints what `change` destroys, and asks for confirmation unless `--yes` was given.
 pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<(), Failure> {
     if !session.yes && !is_interactive() {
-        return confirm(false, &uncounted_summary(&change));
+        return session.confirm(&uncounted_summary(&change));
     }
     // A share group without queues has no preview, and can still be deleted.
     let must_exist = !session.yes && !matches!(change, Change::DeleteGroup(_));
@@ -28,7 +27,7 @@ pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<()
         Err(failure) => unchecked(&change, &failure),
     };
     warn(&preview);
-    confirm(session.yes, &preview.summary)
+    session.confirm(&preview.summary)
 }
 
 /// Returns the broker's preview, or else an incomplete one that explains why there is none.
@@ -58,12 +57,12 @@ pub(super) fn is_destructive(preview: &LossPreview) -> bool {
 
 /// Prints a destructive preview, and asks for confirmation on a terminal. Otherwise it only warns,
 /// because existing scripts make these changes without `--yes`.
-pub(super) fn confirm_or_warn_of(yes: bool, preview: &LossPreview) -> Result<(), Failure> {
+pub(super) fn confirm_or_warn_of(session: &Session, preview: &LossPreview) -> Result<(), Failure> {
     if !is_destructive(preview) {
         return Ok(());
     }
     warn(preview);
-    confirm_or_warn(yes, &escape::line(&preview.summary))
+    session.confirm_or_warn(&escape::line(&preview.summary))
 }
 
 pub(super) async fn request(admin: &Admin, change: &Change) -> Result<LossPreview, Failure> {

@@ -137,7 +137,7 @@ async fn delete(
         Some(copies) => list(&Vec::from_iter(copies.iter().map(|it| &it.directory))),
         None => "all that is set aside".to_owned(),
     };
-    output::confirm(session.yes, &format!("deletes {what} on node {node}"))?;
+    session.confirm(&format!("deletes {what} on node {node}"))?;
     let directories = selected.unwrap_or_default().iter().map(|it| it.directory.clone());
     let deleted = admin.delete_set_aside(node, directories.collect()).await;
     let deleted = deleted.map_err(|error| Failure::from(error).context("deleting the copies"))?;

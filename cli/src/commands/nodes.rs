@@ -19,10 +19,8 @@ pub(crate) async fn add(session: &Session, node: u64) -> Result<(), Failure> {
     let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
     let known = cluster.nodes.iter().find(|known| known.id == node);
     if known.is_some_and(|known| known.state == highwater_client::NodeState::Active) {
-        output::confirm(
-            session.yes,
-            &format!("discards the replicas in the lost data directory of node {node}"),
-        )?;
+        session
+            .confirm(&format!("discards the replicas in the lost data directory of node {node}"))?;
     }
     session.with_timeout(&format!("admitting node {node}"), admin.add_node(node)).await?;
     let was_leaving =
@@ -40,10 +38,7 @@ pub(crate) async fn add(session: &Session, node: u64) -> Result<(), Failure> {
 }
 
 pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(), Failure> {
-    output::confirm(
-        session.yes,
-        &format!("moves all replicas off node {node} and removes it permanently"),
-    )?;
+    session.confirm(&format!("moves all replicas off node {node} and removes it permanently"))?;
     let admin = session.connect().await?.admin();
     session.with_timeout(&format!("removing node {node}"), admin.remove_node(node)).await?;
     if !wait {

@@ -3,12 +3,13 @@
 
 use std::path::PathBuf;
 
+use highwater_client::SERVERS_VARIABLE;
 use serde_json::json;
 
-use crate::args::{Credentials, Global, Profile as ProfileCommand, Tls};
+use crate::args::{Credentials, Global, PROFILE_VARIABLE, Profile as ProfileCommand, Tls, env_var};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, notice, table};
-use crate::profile::{Profile, Profiles, file_path};
+use crate::profile::{Profile, Profiles, Source, file_path, resolve};
 use crate::views::ProfileView;
 
 pub(crate) fn run(
@@ -38,14 +39,22 @@ pub(crate) fn run(
             profiles.current.get_or_insert_with(|| name.clone());
             profiles.save(&path)?;
             notice(&format!("created profile {name}"));
+            if profiles.current.as_ref() == Some(&name) {
+                warn_if_overridden(&profiles);
+            }
             output::data(format, &view(&profiles, &name))
         }
         ProfileCommand::Use { name } => {
             profiles.get(&name)?;
             profiles.current = Some(name.clone());
             profiles.save(&path)?;
-            notice(&format!("using profile {name}"));
-            output::data(format, &view(&profiles, &name))
+            let view = view(&profiles, &name);
+            notice(&match view.in_use {
+                true => format!("using profile {name}"),
+                false => format!("made profile {name} the default"),
+            });
+            warn_if_overridden(&profiles);
+            output::data(format, &view)
         }
         ProfileCommand::Delete { name } => {
             if profiles.profiles.remove(&name).is_none() {
@@ -67,13 +76,41 @@ pub(crate) fn run(
                 table(
                     &["name", "servers", "in use"],
                     rows.iter().map(|row| {
-                        let used = if row.current { "yes" } else { "" };
+                        let used = match (row.in_use, row.current) {
+                            (true, _) => "yes",
+                            (false, true) => "overridden",
+                            (false, false) => "",
+                        };
                         [row.name.clone(), row.servers.clone(), used.to_owned()]
                     }),
                 )
-            })
+            })?;
+            warn_if_overridden(&profiles);
+            Ok(())
         }
     }
+}
+
+/// Returns the settings of a command that has neither `--server` nor `--profile`.
+fn in_effect(profiles: &Profiles) -> Result<(Profile, Source), Failure> {
+    let (named, servers) = (env_var(PROFILE_VARIABLE), env_var(SERVERS_VARIABLE));
+    resolve(None, named.as_deref(), servers, || Ok(profiles.clone()))
+}
+
+fn warn_if_overridden(profiles: &Profiles) {
+    let Some(default) = &profiles.current else { return };
+    let (profile, variable) = match in_effect(profiles) {
+        Ok((_, source)) if source.is_profile(default) => return,
+        Ok((profile, Source::ServersVariable)) => (profile, SERVERS_VARIABLE),
+        Ok((profile, _)) => (profile, PROFILE_VARIABLE),
+        Err(failure) => {
+            return notice(&format!("warning: commands will fail: {}", failure.message()));
+        }
+    };
+    notice(&format!(
+        "warning: commands go to {}, because {variable} is set; unset it to use profile {default}",
+        profile.servers
+    ));
 }
 
 fn view(profiles: &Profiles, name: &str) -> ProfileView {
@@ -81,6 +118,7 @@ fn view(profiles: &Profiles, name: &str) -> ProfileView {
         name: name.to_owned(),
         servers: profiles.profiles[name].servers.clone(),
         current: profiles.current.as_deref() == Some(name),
+        in_use: in_effect(profiles).is_ok_and(|(_, source)| source.is_profile(name)),
     }
 }
 

@@ -19,7 +19,7 @@ use super::{Session, dead_letters, report};
 use crate::args::{self, MessageArgs};
 use crate::env;
 use crate::failure::{Exit, Failure};
-use crate::output::{self, Format, confirm, notice};
+use crate::output::{self, Format, notice};
 use crate::position::Position;
 use crate::views::{self, BlockingView, QueueDescriptionView, QueueListView, QueueView, SeekView};
 
@@ -41,7 +41,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             if deletes_events {
                 let admin = session.connect().await?.admin();
                 if let Some(preview) = losses::preview_queue_creation(&admin, new.clone()).await {
-                    losses::confirm_or_warn_of(session.yes, &preview)?;
+                    losses::confirm_or_warn_of(session, &preview)?;
                 }
             }
             let create = async |admin: Admin| admin.create_queue(new.clone()).await;
@@ -85,7 +85,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
         Command::Skip(messages) => {
             if messages.all {
                 let loss = format!("discards the stuck messages of queue '{}'", messages.name);
-                confirm(session.yes, &loss)?;
+                session.confirm(&loss)?;
             }
             let admin = session.connect().await?.admin();
             let skipped = admin.skip_messages(&messages.name, selection(&messages));
@@ -165,7 +165,7 @@ async fn alter(
     }
     let admin = session.connect().await?.admin();
     let update = QueueUpdate::preview(session, &admin, name, set, unset, discards_waiting).await?;
-    update.confirm(session.yes)?;
+    update.confirm(session)?;
     let queue = session.with_timeout(&format!("changing '{name}'"), update.apply(&admin)).await?;
     report(session, &QueueView::from(queue), &format!("changed queue {name}"))
 }
@@ -253,7 +253,7 @@ async fn purge(session: &Session, name: &str, is_dry_run: bool) -> Result<(), Fa
         let view = ChangedCountView { count: plan.count };
         return report(session, &view, &format!("would purge {planned}"));
     }
-    confirm(session.yes, &format!("discards {planned} of queue '{name}'"))?;
+    session.confirm(&format!("discards {planned} of queue '{name}'"))?;
     let purged = session.with_timeout(&context, admin.purge_queue(&plan)).await;
     let count = purged.map_err(|it| it.and_hint("some partitions may have been purged"))?;
     let summary = format!("purged {}", output::count(count, "message"));

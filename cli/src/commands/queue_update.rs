@@ -10,7 +10,6 @@ use highwater_client::queue::{Browse, MessageState, Queue, WaitingMessages};
 use highwater_client::{Admin, AdminError, escape};
 
 use super::{Session, losses};
-use crate::deletion::confirm_or_warn;
 use crate::failure::Failure;
 use crate::output::{self, notice};
 
@@ -208,11 +207,11 @@ impl QueueUpdate {
     }
 
     /// Reports the change. If it destroys anything, asks on a terminal, and otherwise warns.
-    pub(crate) fn confirm(&self, yes: bool) -> Result<(), Failure> {
+    pub(crate) fn confirm(&self, session: &Session) -> Result<(), Failure> {
         let to_confirm = self.report();
         match to_confirm.is_empty() {
             true => Ok(()),
-            false => confirm_or_warn(yes, &to_confirm.join(", and ")),
+            false => session.confirm_or_warn(&to_confirm.join(", and ")),
         }
     }
 

@@ -213,7 +213,7 @@ pub(crate) async fn run(
     if let Some(obstacle) = plan_from(&copies, from).and_then(|plan| plan.obstacle.as_ref()) {
         return Err(Failure::error(format!("cannot recover {name}: {obstacle}")));
     }
-    output::confirm(session.yes, &loss)?;
+    session.confirm(&loss)?;
     let recovered = admin.recover_with(lost, Some(from), choice).await;
     let mut recovered =
         recovered.map_err(|error| Failure::from(error).context(&format!("recovering {name}")))?;

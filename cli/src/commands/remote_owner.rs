@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::Session;
 use crate::args::TakeOverRemote;
 use crate::failure::Failure;
-use crate::output::{self, confirm, count, human_bytes, human_duration_ms, or_dash, table};
+use crate::output::{self, count, human_bytes, human_duration_ms, or_dash, table};
 
 /// The feature level from which objects have an owner.
 const OWNERSHIP_LEVEL: u32 = 8;
@@ -28,7 +28,7 @@ pub(super) async fn run(session: &Session, args: TakeOverRemote) -> Result<(), F
     let plan = planned.map_err(|error| Failure::from(error).context("counting the objects"))?;
     let mut taken_over = false;
     if !plan.was_owner && !args.dry_run {
-        confirm(session.yes, &effect(&plan))?;
+        session.confirm(&effect(&plan))?;
         taken_over =
             session.with_timeout("taking over the store", admin.take_over_remote()).await?;
     }

@@ -73,7 +73,7 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
             // A script that lacks --yes fails even while nothing matches.
             if !selected.is_empty() || !output::is_interactive() {
                 let count = output::count(selected.len(), "schedule");
-                output::confirm(session.yes, &format!("cancels {count}{scope}"))?;
+                session.confirm(&format!("cancels {count}{scope}"))?;
             }
             let mut cancelled = Vec::new();
             let outcome = cancel_all(session, &selected, &mut cancelled).await;

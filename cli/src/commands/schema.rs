@@ -212,7 +212,7 @@ async fn delete(
             Some(number) => format!("version {number}"),
         };
         let loss = format!("removes {what} of '{subject}', which may make events unreadable");
-        output::confirm(session.yes, &loss)?;
+        session.confirm(&loss)?;
         let hint = "run the command without --permanent first";
         let deleted = session.with_timeout(&context, schemas.delete_permanently(subject, version));
         deleted.await.map_err(|failure| {

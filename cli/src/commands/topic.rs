@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::{Session, losses};
 use crate::args::Topic;
-use crate::deletion::{Loss, can_delete, confirm_or_warn, warn_if_unit_is_missing};
+use crate::deletion::{Loss, can_delete, warn_if_unit_is_missing};
 use crate::failure::Failure;
 use crate::output::{
     self, human_bytes, human_setting, list, notice, or_dash, or_unknown, table, wrap_words,
@@ -137,7 +137,7 @@ async fn confirm_change(
     match Loss::for_change(deletion.as_ref(), keys()).filter(|loss| loss.is_destructive) {
         Some(loss) => {
             losses::warn_before_update(admin, name, set, unset, 0).await;
-            confirm_or_warn(session.yes, &format!("{} in topic {name}", loss.summary))
+            session.confirm_or_warn(&format!("{} in topic {name}", loss.summary))
         }
         None => Ok(()),
     }

@@ -13,7 +13,7 @@ use highwater_client::{
 use super::Session;
 use crate::args::{Transaction, TransactionFilterArgs};
 use crate::failure::Failure;
-use crate::output::{self, Format, confirm, human_duration_ms, notice, or_dash, table};
+use crate::output::{self, Format, human_duration_ms, notice, or_dash, table};
 use crate::position::Timestamp;
 use crate::views;
 
@@ -100,7 +100,7 @@ async fn abort(
         human_duration_ms(summary.open_ms.unwrap_or_default()),
         output::count(summary.partition_count, "partition"),
     );
-    confirm(session.yes, &loss)?;
+    session.confirm(&loss)?;
     // The producer may have begun another transaction while the prompt was waiting.
     let aborted = admin.abort_transaction_started_at(name, started_at_ms);
     session.with_timeout(&format!("aborting transaction '{name}'"), aborted).await

@@ -148,8 +148,12 @@ fn cluster_views_have_stable_json_keys() {
 
 #[test]
 fn profile_list_and_version_have_stable_json_keys() {
-    let profile =
-        ProfileView { name: "local".to_owned(), servers: "h:7420".to_owned(), current: true };
-    assert_snapshot!(json(&profile), @r#"{"name":"local","servers":"h:7420","current":true}"#);
+    let profile = ProfileView {
+        name: "local".to_owned(),
+        servers: "h:7420".to_owned(),
+        current: true,
+        in_use: true,
+    };
+    assert_snapshot!(json(&profile), @r#"{"name":"local","servers":"h:7420","current":true,"in_use":true}"#);
     assert_snapshot!(json(&VersionView { version: "0.1.0", commit: "c0ffee" }), @r#"{"version":"0.1.0","commit":"c0ffee"}"#);
 }

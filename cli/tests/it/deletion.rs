@@ -141,6 +141,7 @@ fn prompt_shows_the_count_and_declining_changes_nothing() {
     ] {
         let screen = on_terminal(&cluster, arguments, "n");
         assert!(screen.contains(count) && screen.contains("[y/N]"), "{screen}");
+        assert!(screen.contains("Cluster: 127.0.0.1:"), "{screen}");
         let after = described(&cluster);
         assert_eq!(after["config"], before);
         assert_eq!(after["partitions"][0]["log_start_offset"], 0);

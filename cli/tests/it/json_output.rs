@@ -112,7 +112,7 @@ const ACCESS: &str = r#"
     quota client unset web => {"user": null, "client_id": "web", "deleted": true}
     user may-not ada admin cluster => {"name": "ada", "revoked": "admin cluster"}
     user remove ada => {"name": "ada", "deleted": true}
-    profile create dev localhost:1 => {"name": "dev", "servers": "localhost:1", "current": true}
+    profile create dev localhost:1 => {"name": "dev", "servers": "localhost:1", "current": true, "in_use": true}
     profile use dev
     profile list
     profile delete dev => {"name": "dev", "deleted": true}

@@ -135,6 +135,33 @@ fn profiles_are_created_used_listed_and_deleted() {
 }
 
 #[test]
+fn profile_that_a_variable_overrides_is_not_reported_as_in_use() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["production", "staging"] {
+        let created = cli(dir.path(), &["profile", "create", name, &format!("{name}:1")]);
+        assert!(created.status.success());
+    }
+    for (variable, value) in
+        [("HIGHWATER_SERVERS", "production:1"), ("HIGHWATER_PROFILE", "production")]
+    {
+        let run = |arguments: &[&str]| {
+            let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_broker-cli"));
+            command.env_clear().env("HIGHWATER_CLI_CONFIG", dir.path().join("cli.toml"));
+            command.env(variable, value).args(arguments).output().unwrap()
+        };
+        let warning = format!(
+            "warning: commands go to production:1, because {variable} is set; unset it to use \
+             profile staging\n"
+        );
+        let selected = run(&["profile", "use", "staging"]);
+        assert_eq!(stderr(&selected), format!("made profile staging the default\n{warning}"));
+        let listed = run(&["profile", "list"]);
+        assert!(stdout(&listed).ends_with("staging:1     overridden\n"), "{listed:?}");
+        assert_eq!(stderr(&listed), warning);
+    }
+}
+
+#[test]
 fn default_profile_selects_the_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let server = unused_address();

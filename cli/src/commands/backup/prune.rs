@@ -121,7 +121,7 @@ pub(super) async fn run(session: &Session, arguments: &Prune) -> Result<(), Fail
     let deletions = pruned.describe_deletions();
     if !arguments.dry_run {
         if !pruned.deleted_runs.is_empty() || !files.is_empty() {
-            output::confirm(session.yes, &format!("deletes {deletions}"))?;
+            session.confirm(&format!("deletes {deletions}"))?;
         }
         repository.prune(&pruned.deleted_runs, &files).await?;
     }

@@ -7,7 +7,7 @@ use super::{describe, recovery_point};
 use crate::args::MirrorStop;
 use crate::commands::{Session, report};
 use crate::failure::Failure;
-use crate::output::{self, confirm, count, notice, or_unknown, table};
+use crate::output::{self, count, notice, or_unknown, table};
 use crate::position::Timestamp;
 
 /// The hint for a switch whose outcome is unknown.
@@ -74,7 +74,7 @@ pub(super) async fn fail_over(
         let mirror = warn_about_findings(session, admin, mirror, &topics).await;
         let read_only = selected(&mirror, &topics).filter(|it| !it.is_stopped()).count();
         let read_only = count(read_only, "topic");
-        confirm(false, &format!("permanently stops copying {read_only}; {}", loss(&mirror)))?;
+        session.confirm(&format!("permanently stops copying {read_only}; {}", loss(&mirror)))?;
     }
     let stopped = admin.fail_over_mirror(&name, &topics);
     let stopped = session.with_timeout(&format!("failing over mirror '{name}'"), stopped).await;

@@ -194,7 +194,7 @@ pub(crate) async fn run(
         if dry_run {
             output::notice(&format!("without --dry-run, this {loss}"));
         } else {
-            output::confirm(session.yes, &loss)?;
+            session.confirm(&loss)?;
             tokio::select! {
                 () = execute(admin, &mut recoveries, choice) => {}
                 () = loss_of_metadata(session, admin) => {
@@ -319,7 +319,7 @@ async fn recover_metadata(
         };
         return Err(problem.hint(format!("without --dry-run, this first {loss}")));
     }
-    output::confirm(session.yes, &loss)?;
+    session.confirm(&loss)?;
     let recovered = admin.recover_with(Lost::Metadata, Some(node), choice).await;
     recovered.map_err(|error| Failure::from(error).context(&format!("recovering {METADATA}")))?;
     output::notice(&format!("{METADATA} was recovered from node {node}"));

@@ -12,7 +12,7 @@ use crate::commands::Session;
 use crate::commands::losses::confirm_loss;
 use crate::env;
 use crate::failure::{Exit, Failure};
-use crate::output::{self, Format, confirm, is_interactive, list};
+use crate::output::{self, Format, is_interactive, list};
 use crate::position::Timestamp;
 use crate::views::TrimView;
 
@@ -29,7 +29,7 @@ pub(super) async fn run(session: &Session, trim: Trim) -> Result<(), Failure> {
     }
     let loss = format!("deletes events from topic '{name}'");
     if !is_interactive() {
-        confirm(session.yes, &loss)?;
+        session.confirm(&loss)?;
     }
     let admin = session.connect().await?.admin();
     let partitions = select_partitions(session, &admin, &trim, to).await?;
@@ -47,7 +47,7 @@ pub(super) async fn run(session: &Session, trim: Trim) -> Result<(), Failure> {
         // Trimming must remain possible during an outage, and without permission to read.
         Err(failure) => {
             output::notice(&format!("note: what this destroys is unknown: {}", failure.message()));
-            confirm(session.yes, &loss)?;
+            session.confirm(&loss)?;
         }
     }
     let (trimmed, outcome) = trim_each(session, &admin, name, targets).await;

@@ -1,0 +1,45 @@
+//! Asks for confirmation before a command destroys something.
+
+use std::io::{self, BufRead, Write};
+
+use highwater_client::escape;
+
+use super::Session;
+use crate::failure::Failure;
+use crate::output::{is_interactive, notice};
+
+impl Session {
+    /// Asks on the terminal, unless `--yes` was given. `loss` completes a sentence that begins with
+    /// "This". The prompt names the cluster, because a leftover variable may have selected it.
+    pub(super) fn confirm(&self, loss: &str) -> Result<(), Failure> {
+        if self.yes {
+            return Ok(());
+        }
+        if !is_interactive() {
+            let message = format!(
+                "nothing was done: this {loss}, and there is no terminal to ask for confirmation"
+            );
+            return Err(Failure::usage(message).hint("add --yes to confirm"));
+        }
+        notice(&format!("Cluster: {} ({})", self.profile.servers, self.source));
+        let mut stderr = io::stderr();
+        write!(stderr, "This {}. Continue? [y/N] ", escape::line(loss))?;
+        stderr.flush()?;
+        let mut reply = String::new();
+        io::stdin().lock().read_line(&mut reply)?;
+        match reply.trim() {
+            "y" | "Y" | "yes" => Ok(()),
+            _ => Err(Failure::error("nothing was done")),
+        }
+    }
+
+    /// Asks on a terminal. Otherwise prints a warning and continues, because existing scripts make
+    /// these changes without `--yes`.
+    pub(super) fn confirm_or_warn(&self, loss: &str) -> Result<(), Failure> {
+        if !self.yes && is_interactive() {
+            return self.confirm(loss);
+        }
+        notice(&format!("warning: this {loss}"));
+        Ok(())
+    }
+}

@@ -20,6 +20,7 @@ mod lost_events;
 mod mirror;
 mod missing;
 mod nodes;
+mod offsets;
 mod produce;
 pub(crate) mod profile;
 mod queue;

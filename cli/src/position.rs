@@ -65,6 +65,12 @@ impl FromStr for Position {
     }
 }
 
+/// Returns the time that an offset would be as a Unix time, if that is in the years 2001 to 2099.
+pub(crate) fn as_unix_time_ms(offset: i64) -> Option<i64> {
+    let time_ms = timestamp::parse(&format!("@{offset}"), 0).ok()?;
+    (1_000_000_000_000..4_102_444_800_000).contains(&time_ms).then_some(time_ms)
+}
+
 /// Parses a time, or a duration before now, into milliseconds since the Unix epoch.
 pub(crate) fn parse_since(text: &str) -> Result<i64, String> {
     let now_ms = env::wall_ms();
@@ -107,6 +113,16 @@ mod tests {
         assert_eq!(Timestamp(0).to_string(), "1970-01-01T00:00:00.000Z");
         assert_eq!(Timestamp(i64::MAX).to_string(), "292278994-08-17T07:12:55.807Z");
         assert_eq!(Timestamp(-1).to_string(), "1969-12-31T23:59:59.999Z");
+    }
+
+    #[test]
+    fn offset_looks_like_a_time_in_any_unit() {
+        for factor in [1, 1_000, 1_000_000, 1_000_000_000] {
+            assert_eq!(as_unix_time_ms(1_798_798_765 * factor), Some(1_798_798_765_000));
+        }
+        for offset in [0, 999_999_999, 9_999_999_999, i64::MAX] {
+            assert_eq!(as_unix_time_ms(offset), None, "{offset}");
+        }
     }
 
     #[test]

@@ -91,8 +91,8 @@ pub(crate) enum Queue {
     Seek {
         /// Queue name.
         name: String,
-        /// The first message to deliver: start, end, an offset, or @TIME. A position outside the log
-        /// means its nearer end.
+        /// The first message to deliver: start, end, an offset, or @TIME. An offset before the log
+        /// means its start.
         #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
         to: Position,
         /// Only this partition. An offset needs it, unless the topic has one partition.

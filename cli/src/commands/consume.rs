@@ -23,6 +23,7 @@ use self::decode::DecodedRecord;
 use self::search::Search;
 use self::table::EventTable;
 use super::Session;
+use super::offsets::Bounds;
 use crate::args::{Consume, PositionOrFormat};
 use crate::failure::Failure;
 use crate::output::{Format, notice, quiet_on_broken_pipe};
@@ -117,6 +118,7 @@ async fn consume_in_group(
     for topic in &consume.topics {
         let builder = client.consumer(topic).stall_timeout(session.timeout).group(group);
         let builder = builder.isolation(isolation(consume)).filter(&filter);
+        Bounds::reject_time(session, &client.admin(), topic, &[], position).await?;
         let subscribing = builder.start(position.start()?).rack(&consume.rack).subscribe();
         members.push(session.with_timeout("joining the group", subscribing).await?);
     }

@@ -10,6 +10,7 @@ use highwater_client::{Admin, GroupMember, Start, reason};
 use serde_json::json;
 
 use super::losses::{self, confirm_loss};
+use super::offsets::Bounds;
 use super::{Session, dead_letters};
 use crate::args::{Group, Reset};
 use crate::env;
@@ -81,7 +82,7 @@ async fn reset_offsets(session: &Session, reset: Reset) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     let context = format!("resetting group '{}'", reset.name);
     let to = reset.to.start()?;
-    confirm_skips(session, &admin, &reset, to).await?;
+    check_target(session, &admin, &reset, to).await?;
     let reset_all = async || reset_topics(&admin, &reset, to).await;
     let moved =
         run_when_empty(session, &admin, &reset.name, reset.wait, &context, reset_all).await?;
@@ -104,8 +105,9 @@ async fn reset_offsets(session: &Session, reset: Reset) -> Result<(), Failure> {
     })
 }
 
-/// Shows the events that a reset skips. With `--execute`, asks on a terminal, and otherwise warns.
-async fn confirm_skips(
+/// Rejects an offset that looks like a time, and shows the events that a reset skips. With
+/// `--execute`, asks on a terminal, and otherwise warns.
+async fn check_target(
     session: &Session,
     admin: &Admin,
     reset: &Reset,
@@ -116,9 +118,12 @@ async fn confirm_skips(
     }
     let context = format!("resetting group '{}'", reset.name);
     let committed = session.with_timeout(&context, admin.group_offsets(&reset.name)).await?;
-    let mut topics: BTreeSet<String> = committed.into_iter().map(|it| it.topic).collect();
-    topics.retain(|topic| reset.topic.as_ref().is_none_or(|only| only == topic));
-    for topic in topics {
+    let committed: BTreeSet<String> = committed.into_iter().map(|it| it.topic).collect();
+    let topics = reset.topic.clone().map_or_else(|| committed.clone(), |only| [only].into());
+    for topic in &topics {
+        Bounds::reject_time(session, admin, topic, &reset.partitions, reset.to).await?;
+    }
+    for topic in topics.intersection(&committed).cloned() {
         let (group, partitions) = (reset.name.clone(), reset.partitions.clone());
         let change = Change::ResetOffsets { group, topic, partitions, to };
         let preview = match losses::request(admin, &change).await {

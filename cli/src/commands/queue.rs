@@ -10,10 +10,11 @@ use highwater_client::dead_letters::Letters;
 use highwater_client::inspection::Change;
 use highwater_client::queue::{Browse, MessageFilter, MessageSelection, NewQueue, Queue};
 use highwater_client::views::queue::ChangedCountView;
-use highwater_client::{Admin, Code, reason};
+use highwater_client::{Admin, Code, Start, reason};
 use serde_json::json;
 
 use super::losses::{self, confirm_loss};
+use super::offsets::Bounds;
 use super::queue_update::QueueUpdate;
 use super::{Session, dead_letters, report};
 use crate::args::{self, MessageArgs};
@@ -35,14 +36,14 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let settings = settings.into_pairs()?;
             let deletes_events =
                 settings.iter().any(|(key, value)| key == "retention" && value == "acknowledged");
-            let new = NewQueue::new(&name, topic).settings(settings);
-            let new = new.start(from.start()?);
+            let (from, admin) = (from.start()?, session.connect().await?.admin());
+            Bounds::check(session, &admin, &topic, &[], from).await?.report_moves(from);
+            let new = NewQueue::new(&name, topic).settings(settings).start(from);
             let new = if if_not_exists { new.if_not_exists() } else { new };
-            if deletes_events {
-                let admin = session.connect().await?.admin();
-                if let Some(preview) = losses::preview_queue_creation(&admin, new.clone()).await {
-                    losses::confirm_or_warn_of(session, &preview)?;
-                }
+            if deletes_events
+                && let Some(preview) = losses::preview_queue_creation(&admin, new.clone()).await
+            {
+                losses::confirm_or_warn_of(session, &preview)?;
             }
             let create = async |admin: Admin| admin.create_queue(new.clone()).await;
             let queue = session.change_with_retry(&format!("creating '{name}'"), create).await?;
@@ -303,9 +304,16 @@ async fn seek(
     to: Position,
     partition: Option<u32>,
 ) -> Result<(), Failure> {
-    let to = to.start()?;
+    let (mut to, admin) = (to.start()?, session.connect().await?.admin());
+    if let Start::Offset(_) = to {
+        let queue = session.with_timeout("looking up the queue", admin.get_queue(name)).await?;
+        let bounds = Bounds::check(session, &admin, &queue.topic, partition.as_slice(), to).await?;
+        if bounds.start_after(to) {
+            bounds.report_moves(to);
+            to = Start::Earliest;
+        }
+    }
     confirm_loss(session, Change::SeekQueue { queue: name.to_owned(), partition, to }).await?;
-    let admin = session.connect().await?.admin();
     let moved =
         session.with_timeout("moving the queue", admin.seek_queue(name, partition, to)).await;
     let hint = "'broker-cli topic describe TOPIC' shows each partition's offsets";

@@ -44,6 +44,35 @@ fn assert_fails(cluster: &Cluster, arguments: &str, code: i32, text: &str) {
 }
 
 #[test]
+fn offset_outside_the_log_is_reported_and_one_that_looks_like_a_time_is_rejected() {
+    let cluster = start(&[], "a:1\nb:2\nc:3\n");
+    for command in [
+        "queue create late --topic orders --from",
+        "queue seek jobs -y --to",
+        "group reset-offsets readers --topic orders --execute --to",
+        "topic trim orders -y --to",
+        "consume orders --offset",
+        "consume orders --group readers --offset",
+    ] {
+        for time in ["1798798765", "1798798765000"] {
+            assert_fails(&cluster, &format!("{command} {time}"), 2, &format!("write @{time}"));
+        }
+    }
+    cluster.run_ok(&["topic", "trim", "orders", "--to", "1", "-y"]);
+    for (command, note) in [
+        ("queue create early --topic orders --from 0", "has no offset 0; using its start, 1"),
+        ("queue create late --topic orders --from 9", "has no offset 9; using its end, 3"),
+        ("queue seek late --to 0 -y", "has no offset 0; using its start, 1"),
+    ] {
+        let output = cluster.cli(&Vec::from_iter(command.split(' ')));
+        assert!(output.status.success() && stderr(&output).contains(note), "{command}: {output:?}");
+    }
+    for queue in ["jobs", "early", "late"] {
+        assert_eq!(consume(&cluster, queue, &[]), "2\n3\n", "{queue}");
+    }
+}
+
+#[test]
 fn queue_is_created_described_altered_and_deleted() {
     let cluster =
         start(&["--order", "key", "--lock", "90s", "--max-deliveries", "3"], "a:1\nb:2\n");

@@ -13,19 +13,17 @@ use super::range::{LOOKUPS_MAX, ReadRange, Source};
 use super::search::{self, Search};
 use super::{Style, isolation, write_event};
 use crate::args::Consume;
+use crate::commands::offsets::Bounds;
 use crate::commands::{Session, diagnosis};
 use crate::failure::{Exit, Failure};
 use crate::output::{notice, quiet_on_broken_pipe};
-use crate::position::Position;
+use crate::position::{Position, as_unix_time_ms};
 
 /// The hint for an offset outside a partition's range.
 const OUT_OF_RANGE_HINT: &str = "choose an offset within the range, select one partition with -p, or use '-o start' or '-o end'";
 
 /// The hint for an offset that has left the range since it was checked.
 const DELETED_HINT: &str = "events were deleted during the read, so the output is incomplete";
-
-/// A number from which an offset may be meant as seconds since 1970.
-const UNIX_TIME_MIN: i64 = 1_000_000_000;
 
 /// The most subscriptions for one topic, since each buffers at least one batch. Partitions that
 /// share a subscription are not merged with each other.
@@ -107,10 +105,12 @@ impl<'a> TopicReader<'a> {
             return Err(Failure::new(Exit::NotFound, message));
         }
         let partitions = if consume.partitions.is_empty() { &all } else { &consume.partitions };
+        Bounds::reject_time(session, &admin, name, partitions, position).await?;
         let source = Source { admin: &admin, topic: name, isolation: isolation(consume) };
         let until = (!consume.follow).then_some(consume.until.unwrap_or(Position::End));
         let range = source.resolve_range(session, partitions, position, until).await?;
-        if let Some(Position::Offset(offset @ UNIX_TIME_MIN..)) = until
+        if let Some(Position::Offset(offset)) = until
+            && as_unix_time_ms(offset).is_some()
             && range.ends.values().all(|end| *end < offset)
         {
             notice(&format!(

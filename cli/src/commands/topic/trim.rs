@@ -10,6 +10,7 @@ use super::CONCURRENT_REQUESTS;
 use crate::args::Trim;
 use crate::commands::Session;
 use crate::commands::losses::confirm_loss;
+use crate::commands::offsets::Bounds;
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, is_interactive, list};
@@ -33,6 +34,7 @@ pub(super) async fn run(session: &Session, trim: Trim) -> Result<(), Failure> {
     }
     let admin = session.connect().await?.admin();
     let partitions = select_partitions(session, &admin, &trim, to).await?;
+    Bounds::reject_time(session, &admin, name, &partitions, trim.to).await?;
     let mut targets: BTreeMap<u32, Start> = partitions.iter().map(|it| (*it, to)).collect();
     match resolve(session, &admin, name, &partitions, to).await {
         Ok(before_offsets) => {

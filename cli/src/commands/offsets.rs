@@ -1,0 +1,89 @@
+//! Compares an offset from the command line with the log, before a command acts on it.
+
+use std::ops::Range;
+
+use highwater_client::{Admin, Start};
+
+use super::Session;
+use crate::failure::{Exit, Failure};
+use crate::output::notice;
+use crate::position::{Position, Timestamp, as_unix_time_ms};
+
+/// The offsets of a topic's selected partitions, as far as their leaders have reported them.
+#[derive(Default)]
+pub(super) struct Bounds(Vec<(u32, Range<i64>)>);
+
+impl Bounds {
+    /// Looks up `partitions`, or all of them, if `to` is an offset. Fails if that offset looks like
+    /// a Unix time and is in no log, because the command would skip every event.
+    pub(super) async fn check(
+        session: &Session,
+        admin: &Admin,
+        topic: &str,
+        partitions: &[u32],
+        to: Start,
+    ) -> Result<Self, Failure> {
+        let Start::Offset(offset) = to else { return Ok(Self::default()) };
+        let context = format!("comparing offset {offset} with '{topic}'");
+        let described = match session.with_timeout(&context, admin.get_topic(topic)).await {
+            Ok(described) => described,
+            // Describing the topic needs a permission that the command itself may not need.
+            Err(failure) if failure.exit_code() == Exit::NotAllowed as u8 => {
+                notice(&format!("warning: {}", failure.message()));
+                return Ok(Self::default());
+            }
+            Err(failure) => return Err(failure),
+        };
+        let mut selected = described.partitions;
+        selected.retain(|it| partitions.is_empty() || partitions.contains(&it.partition));
+        let known = selected.iter().filter_map(|it| Some((it.partition, it.offsets()?)));
+        let bounds = Vec::from_iter(known);
+        let is_beyond = !selected.is_empty() && bounds.iter().all(|(_, it)| it.end < offset);
+        let Some(time_ms) = as_unix_time_ms(offset).filter(|_| is_beyond) else {
+            return Ok(Self(bounds));
+        };
+        let failure = match bounds.len() == selected.len() {
+            true => Failure::usage(format!("offset {offset} is beyond the end of '{topic}'")),
+            false => Failure::new(Exit::TimedOut, "a leader did not respond").context(&context),
+        };
+        Err(failure.hint(format!("if you mean {}, write @{offset}", Timestamp(time_ms))))
+    }
+
+    /// Like [`Self::check`], for commands that move no offset into the log. Only one that looks like
+    /// a time costs a request.
+    pub(super) async fn reject_time(
+        session: &Session,
+        admin: &Admin,
+        topic: &str,
+        partitions: &[u32],
+        to: Position,
+    ) -> Result<(), Failure> {
+        match to {
+            Position::Offset(offset) if as_unix_time_ms(offset).is_some() => {
+                Self::check(session, admin, topic, partitions, Start::Offset(offset))
+                    .await
+                    .map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether `to` is an offset before the start of every partition.
+    pub(super) fn start_after(&self, to: Start) -> bool {
+        let is_before =
+            |offsets: &Range<i64>| matches!(to, Start::Offset(it) if it < offsets.start);
+        !self.0.is_empty() && self.0.iter().all(|(_, offsets)| is_before(offsets))
+    }
+
+    /// Reports the partitions in which the offset `to` becomes the nearer end of the log.
+    pub(super) fn report_moves(&self, to: Start) {
+        let Start::Offset(offset) = to else { return };
+        let outside = self.0.iter().filter(|(_, it)| !(it.start..=it.end).contains(&offset));
+        for (partition, Range { start, end }) in outside {
+            let (side, nearest) = if offset < *start { ("start", start) } else { ("end", end) };
+            notice(&format!(
+                "note: partition {partition} has no offset {offset}; using its {side}, {nearest}"
+            ));
+        }
+    }
+}
